@@ -49,7 +49,7 @@ func TestWaitNeedsCommittedOffsetsAndCheckNeedsTopics(t *testing.T) {
 		t.Errorf("got %q for unknown topics", violations)
 	}
 	expectFatal(t, broker, "needs an input and an output topic", func(b *Broker) { b.Check("orders", "") })
-	expectFatal(t, broker, "needs an input and an output topic", func(b *Broker) { b.Judge("", "") })
+	expectFatal(t, broker, "needs an input and an output topic", func(b *Broker) { b.Check("", "") })
 }
 
 // panicOnFatal turns Fatalf into a panic, so that a test can recover from it.

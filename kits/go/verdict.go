@@ -204,38 +204,38 @@ func (b *Broker) WaitUntilConsumed(group, topic string, timeout time.Duration) {
 // LoseResponse makes the broker handle the request and then close the connection without responding.
 func (b *Broker) LoseResponse(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Inject("drop", filter.trigger("response"), filter.Nth)
+	return b.Inject("lose-response", filter.trigger("response"), filter.Nth)
 }
 
 // WithholdResponse makes the broker handle the request and then send nothing more on the connection. The connection
 // stays open, so the client times out.
 func (b *Broker) WithholdResponse(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Inject("silence", filter.trigger("response"), filter.Nth)
+	return b.Inject("hang-response", filter.trigger("response"), filter.Nth)
 }
 
 // LoseRequest closes the connection before the broker handles the request.
 func (b *Broker) LoseRequest(filter RequestFilter) *Fault {
 	b.t.Helper()
-	return b.Inject("drop", filter.trigger("request"), filter.Nth)
+	return b.Inject("lose-request", filter.trigger("request"), filter.Nth)
 }
 
 // DelayResponse delays the response by the given duration.
 func (b *Broker) DelayResponse(filter RequestFilter, delay time.Duration) *Fault {
 	b.t.Helper()
-	return b.Inject(fmt.Sprintf("delay %d", delay.Milliseconds()), filter.trigger("response"), filter.Nth)
+	return b.Inject(fmt.Sprintf("delay-response %d", delay.Milliseconds()), filter.trigger("response"), filter.Nth)
 }
 
 // Reject makes the broker respond with an error, such as "NOT_COORDINATOR", without handling the request.
 func (b *Broker) Reject(filter RequestFilter, kafkaError string) *Fault {
 	b.t.Helper()
-	return b.Inject("refuse "+kafkaError, filter.trigger("request"), filter.Nth)
+	return b.Inject("reject "+kafkaError, filter.trigger("request"), filter.Nth)
 }
 
 // HoldAt pauses the broker at a mark, a named point in its code such as "txn.prepare.persisted", until Resume.
 func (b *Broker) HoldAt(mark string) *Fault {
 	b.t.Helper()
-	return b.Inject("hold", map[string]any{"mark": mark}, 1)
+	return b.Inject("block", map[string]any{"mark": mark}, 1)
 }
 
 // Inject injects any fault that the control API supports, such as "disk-full" at {"disk": "WriteSync"}.
@@ -261,9 +261,7 @@ func (f *Fault) check() {
 	if f.optional || b.t.Failed() || b.t.Skipped() {
 		return
 	}
-	var status struct {
-		Fired bool `json:"struck"`
-	}
+	var status struct{ Fired bool }
 	body, err := b.send(http.MethodGet, fmt.Sprintf("/faults/%d", f.number), nil, 0)
 	problem := "never fired"
 	if errors.As(err, new(*url.Error)) {
@@ -280,7 +278,7 @@ func (f *Fault) check() {
 	}
 }
 
-// Resume resumes everything that a hold has paused.
+// Resume resumes everything that HoldAt or another "block" fault has paused.
 func (b *Broker) Resume() {
 	b.t.Helper()
 	b.request(http.MethodPost, "/continue", nil, nil)
@@ -353,10 +351,7 @@ func (f *Fault) Wait(timeout time.Duration) {
 func (f *Fault) firedWithin(timeout time.Duration) bool {
 	f.broker.t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
-		var status struct {
-			// Released brokers send only "struck". Newer ones send "fired" as well.
-			Fired bool `json:"struck"`
-		}
+		var status struct{ Fired bool }
 		wait := min(max(time.Until(deadline), 0), requestTimeout/2)
 		f.broker.request(http.MethodGet, fmt.Sprintf("/faults/%d?wait_ms=%d", f.number, wait.Milliseconds()), nil, &status)
 		if status.Fired || !time.Now().Before(deadline) {
@@ -485,57 +480,4 @@ func (b *Broker) recentEvents(last int) string {
 		out.WriteByte('\n')
 	}
 	return out.String()
-}
-
-// Deprecated aliases, kept so that existing tests continue to work.
-
-// Deprecated: Use [RequestFilter].
-type Call = RequestFilter
-
-// Deprecated: Use [Broker.LoseResponse].
-func (b *Broker) LoseAnswer(filter RequestFilter) *Fault {
-	b.t.Helper()
-	return b.LoseResponse(filter)
-}
-
-// Deprecated: Use [Broker.WithholdResponse].
-func (b *Broker) SilenceAnswer(filter RequestFilter) *Fault {
-	b.t.Helper()
-	return b.WithholdResponse(filter)
-}
-
-// Deprecated: Use [Broker.DelayResponse].
-func (b *Broker) DelayAnswer(filter RequestFilter, delay time.Duration) *Fault {
-	b.t.Helper()
-	return b.DelayResponse(filter, delay)
-}
-
-// Deprecated: Use [Broker.Reject].
-func (b *Broker) Refuse(filter RequestFilter, kafkaError string) *Fault {
-	b.t.Helper()
-	return b.Reject(filter, kafkaError)
-}
-
-// Deprecated: Use [Broker.Inject].
-func (b *Broker) Order(action string, at map[string]any, nth int) *Fault {
-	b.t.Helper()
-	return b.Inject(action, at, nth)
-}
-
-// Deprecated: Use [Broker.Resume].
-func (b *Broker) GoOn() {
-	b.t.Helper()
-	b.Resume()
-}
-
-// Deprecated: Use [Broker.Check].
-func (b *Broker) Judge(inputTopic, outputTopic string) []string {
-	b.t.Helper()
-	return b.Check(inputTopic, outputTopic)
-}
-
-// Deprecated: Use [Fault.Fired].
-func (f *Fault) Struck() bool {
-	f.broker.t.Helper()
-	return f.Fired()
 }

@@ -73,6 +73,29 @@ func TestPreparedCommitSurvivesCrash(t *testing.T) {
 	expectCommitted(t, broker, "order 1")
 }
 
+func TestEachMethodInjectsItsFault(t *testing.T) {
+	broker := Start(t)
+	filter := RequestFilter{API: "EndTxn"}
+	for want, fault := range map[string]*Fault{
+		"lose-request":           broker.LoseRequest(filter),
+		"lose-response":          broker.LoseResponse(filter),
+		"hang-response":          broker.WithholdResponse(filter),
+		"delay-response 2000":    broker.DelayResponse(filter, 2*time.Second),
+		"reject NOT_COORDINATOR": broker.Reject(filter, "NOT_COORDINATOR"),
+		"block":                  broker.HoldAt("txn.prepare.persisted"),
+	} {
+		if got := fault.Optional().spec["do"]; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		if fault.Fired() {
+			t.Errorf("fault fired without its trigger: %v", fault.spec)
+		}
+	}
+	if !broker.Inject("advance-clock 1", map[string]any{}, 1).Fired() {
+		t.Error("a fault without a trigger did not fire immediately")
+	}
+}
+
 // transactional returns a producer that has a producer ID, so the previous producer's transaction has completed.
 func transactional(t *testing.T, broker *Broker) *kgo.Client {
 	t.Helper()

@@ -24,7 +24,6 @@ const START_TIMEOUT_MS = 30_000;
  * @property {() => Promise<boolean>} fired Reports whether the fault has fired.
  * @property {(ms?: number) => Promise<void>} wait Resolves when the fault fires, or rejects after `ms` (default 10 s).
  * @property {() => Fault} optional Allows the test to end although the fault has not fired.
- * @property {() => Promise<boolean>} struck Deprecated: use `fired`.
  */
 
 /**
@@ -144,32 +143,32 @@ export class VerdictBroker {
 
   /** Handles a request of `api`, such as "EndTxn", then closes the connection without responding. */
   loseResponse(api, /** @type {RequestFilter} */ filter = {}) {
-    return this.#injectForApi("drop", "response", api, filter);
+    return this.#injectForApi("lose-response", "response", api, filter);
   }
 
   /** Handles the request, then sends nothing more on the connection. It stays open, so the client times out. */
   withholdResponse(api, /** @type {RequestFilter} */ filter = {}) {
-    return this.#injectForApi("silence", "response", api, filter);
+    return this.#injectForApi("hang-response", "response", api, filter);
   }
 
   /** Closes the connection before the broker handles the request. */
   loseRequest(api, /** @type {RequestFilter} */ filter = {}) {
-    return this.#injectForApi("drop", "request", api, filter);
+    return this.#injectForApi("lose-request", "request", api, filter);
   }
 
   /** Delays the response by `ms`. */
   delayResponse(api, ms, /** @type {RequestFilter} */ filter = {}) {
-    return this.#injectForApi(`delay ${ms}`, "response", api, filter);
+    return this.#injectForApi(`delay-response ${ms}`, "response", api, filter);
   }
 
   /** Responds with `error`, such as "NOT_COORDINATOR", without handling the request. */
   reject(api, error, /** @type {RequestFilter} */ filter = {}) {
-    return this.#injectForApi(`refuse ${error}`, "request", api, filter);
+    return this.#injectForApi(`reject ${error}`, "request", api, filter);
   }
 
   /** Pauses the broker at `mark`, a named point in its code such as "txn.prepare.persisted", until `resume()`. */
   holdAt(mark) {
-    return this.inject("hold", { mark });
+    return this.inject("block", { mark });
   }
 
   /**
@@ -182,11 +181,10 @@ export class VerdictBroker {
   async inject(action, at, nth = 1) {
     const spec = { at, nth, do: action };
     const { fault } = await this.#request("POST", "/faults", spec);
-    // Released brokers send only `struck`. Newer ones send `fired` as well.
-    const firedWithin = async (ms) => (await this.#request("GET", `/faults/${fault}?wait_ms=${ms}`)).struck;
+    const firedWithin = async (ms) => (await this.#request("GET", `/faults/${fault}?wait_ms=${ms}`)).fired;
     const required = { spec, fired: () => firedWithin(0) };
     this.#required.add(required);
-    const handle = VerdictBroker.#withDeprecatedAliases({
+    const handle = {
       fired: required.fired,
       optional: () => {
         this.#required.delete(required);
@@ -197,7 +195,7 @@ export class VerdictBroker {
         const recent = formatEvents(await this.events(20)).join("\n");
         throw new Error(`fault did not fire: ${JSON.stringify(spec)}. Recent broker events:\n${recent}`);
       },
-    });
+    };
     return handle;
   }
 
@@ -215,7 +213,7 @@ export class VerdictBroker {
     process.emitWarning(`${message} VERDICT_STRICT_FAULTS=1 makes this a failure.`);
   }
 
-  /** Resumes everything that a hold has paused. */
+  /** Resumes everything that `holdAt` or another `block` fault has paused. */
   async resume() {
     await this.#request("POST", "/continue");
   }
@@ -294,58 +292,7 @@ export class VerdictBroker {
     if (response.statusCode >= 400) throw new Error(json.error);
     return json;
   }
-
-  // Deprecated aliases, kept so that existing tests continue to work.
-
-  /** @deprecated Use {@link loseResponse}. */
-  loseAnswer(/** @type {string} */ api, /** @type {RequestFilter} */ filter = {}) {
-    return this.loseResponse(api, filter);
-  }
-
-  /** @deprecated Use {@link withholdResponse}. */
-  silenceAnswer(/** @type {string} */ api, /** @type {RequestFilter} */ filter = {}) {
-    return this.withholdResponse(api, filter);
-  }
-
-  /** @deprecated Use {@link delayResponse}. */
-  delayAnswer(/** @type {string} */ api, /** @type {number} */ ms, /** @type {RequestFilter} */ filter = {}) {
-    return this.delayResponse(api, ms, filter);
-  }
-
-  /** @deprecated Use {@link reject}. */
-  refuse(/** @type {string} */ api, /** @type {string} */ error, /** @type {RequestFilter} */ filter = {}) {
-    return this.reject(api, error, filter);
-  }
-
-  /** @deprecated Use {@link inject}. */
-  order(/** @type {string} */ action, /** @type {Record<string, string | boolean | undefined>} */ at, nth = 1) {
-    return this.inject(action, at, nth);
-  }
-
-  /** @deprecated Use {@link resume}. */
-  goOn() {
-    return this.resume();
-  }
-
-  /** @deprecated Use {@link check}. */
-  judge(/** @type {string} */ inputTopic, /** @type {string} */ outputTopic) {
-    return this.check(inputTopic, outputTopic);
-  }
-
-  /**
-   * Adds `struck`, the deprecated alias of `fired`.
-   * @param {Omit<Fault, "struck">} fault
-   * @returns {Fault}
-   */
-  static #withDeprecatedAliases(fault) {
-    return { ...fault, struck: fault.fired };
-  }
 }
-
-/**
- * @deprecated Use {@link RequestFilter}.
- * @typedef {RequestFilter} Which
- */
 
 /** Returns the URL of the control API, which the broker prints when it is ready. */
 async function readControlUrl(child) {

@@ -45,6 +45,5 @@ test("wait needs committed offsets, and check needs topics", async (t) => {
   assert.match(result.violations[0].what, /nothing to check/);
   for (const topics of [[], ["orders"], [undefined, "receipts"], ["orders", ""]]) {
     await assert.rejects(verdict.check(...topics), /needs an input and an output topic/);
-    await assert.rejects(verdict.judge(...topics), /needs an input and an output topic/);
   }
 });

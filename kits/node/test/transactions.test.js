@@ -68,6 +68,24 @@ test("prepared commit survives a crash", async (t) => {
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
 });
 
+test("each method injects its fault", async (t) => {
+  const verdict = await VerdictBroker.for(t);
+  const inject = t.mock.method(verdict, "inject");
+  for (const [action, method, ...args] of [
+    ["lose-request", "loseRequest", "EndTxn"],
+    ["lose-response", "loseResponse", "EndTxn"],
+    ["hang-response", "withholdResponse", "EndTxn"],
+    ["delay-response 2000", "delayResponse", "EndTxn", 2_000],
+    ["reject NOT_COORDINATOR", "reject", "EndTxn", "NOT_COORDINATOR"],
+    ["block", "holdAt", "txn.prepare.persisted"],
+  ]) {
+    const fault = await verdict[method](...args);
+    assert.equal(inject.mock.calls.at(-1).arguments[0], action);
+    assert.equal(await fault.optional().fired(), false);
+  }
+  assert.equal(await (await verdict.inject("advance-clock 1", {})).fired(), true);
+});
+
 test("fault with an unknown API is rejected", async (t) => {
   const verdict = await VerdictBroker.for(t);
   await assert.rejects(verdict.loseResponse("EndTransaction"), /EndTransaction/);

@@ -8,9 +8,22 @@ from verdict_broker import VerdictBroker, VerdictError
 
 def test_wait_times_out_when_fault_does_not_fire(verdict: VerdictBroker) -> None:
     fault = verdict.lose_response("EndTxn", client="unused").optional()
-    with pytest.raises(TimeoutError, match=r"`drop` at response=EndTxn client=unused \(nth=1\) did not fire"):
+    with pytest.raises(TimeoutError, match=r"`lose-response` at response=EndTxn client=unused \(nth=1\) did not fire"):
         fault.wait(0.1)
     assert not fault.fired
+
+
+def test_each_method_injects_its_fault(verdict: VerdictBroker) -> None:
+    for fault, expected in [
+        (verdict.lose_request("EndTxn"), "`lose-request` at request=EndTxn"),
+        (verdict.lose_response("EndTxn"), "`lose-response` at response=EndTxn"),
+        (verdict.withhold_response("EndTxn"), "`hang-response` at response=EndTxn"),
+        (verdict.delay_response("EndTxn", seconds=2), "`delay-response 2000` at response=EndTxn"),
+        (verdict.reject("EndTxn", "NOT_COORDINATOR"), "`reject NOT_COORDINATOR` at request=EndTxn"),
+        (verdict.hold_at("txn.prepare.persisted"), "`block` at mark=txn.prepare.persisted"),
+    ]:
+        assert expected in str(fault.optional())
+    assert verdict.inject("advance-clock 1").fired
 
 
 def test_fault_with_unknown_api_is_rejected(verdict: VerdictBroker) -> None:
@@ -57,7 +70,7 @@ UNFIRED = """
     def test_optional(verdict):
         verdict.lose_response("EndTxn").optional()
         verdict.lose_request("EndTxn").remove()
-        verdict.inject("jump 1")
+        verdict.inject("jump-clock 1")
     """
 
 

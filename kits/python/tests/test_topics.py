@@ -33,7 +33,6 @@ def test_wait_needs_committed_offsets_and_check_needs_topics(verdict: VerdictBro
     result = verdict.check("ordrs", "reciepts")
     assert not result
     assert "nothing to check" in str(result)
-    for check in (verdict.check, verdict.judge):
-        for topics in [("orders", None), (None, "receipts"), ("orders", ""), ("", "")]:
-            with pytest.raises(ValueError, match="needs an input and an output topic"):
-                check(*topics)
+    for topics in [("orders", None), (None, "receipts"), ("orders", ""), ("", "")]:
+        with pytest.raises(ValueError, match="needs an input and an output topic"):
+            verdict.check(*topics)

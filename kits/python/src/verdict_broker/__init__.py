@@ -8,7 +8,6 @@ from .check_result import CheckResult, Violation
 from .control import VerdictError
 from .events import Event
 from .fault import Fault, UnfiredFaultWarning
-from .judgement import Judgement
 from .record import Record
 from .request_filter import RequestFilter
 
@@ -16,7 +15,6 @@ __all__ = [
     "CheckResult",
     "Event",
     "Fault",
-    "Judgement",
     "Record",
     "RequestFilter",
     "UnfiredFaultWarning",

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, urlencode
 
 from . import check_result, events
-from ._deprecated import BrokerAliases, Which
 from .check_result import CheckResult
 from .control import Control, VerdictError
 from .events import Event
@@ -22,10 +21,8 @@ from .request_filter import RequestFilter
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["VerdictBroker", "Which"]
 
-
-class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
+class VerdictBroker(AbstractContextManager["VerdictBroker"]):
     """A dedicated Kafka broker that starts empty. All durations are in seconds."""
 
     def __init__(self, control: str, process: Process | None = None) -> None:
@@ -66,27 +63,27 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
 
     def lose_response(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
         """Handles a request of `api`, such as "EndTxn", then closes the connection without responding."""
-        return self.inject("drop", response=api, **filters)
+        return self.inject("lose-response", response=api, **filters)
 
     def withhold_response(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
         """Handles the request, then sends nothing more on the connection. It stays open, so the client times out."""
-        return self.inject("silence", response=api, **filters)
+        return self.inject("hang-response", response=api, **filters)
 
     def lose_request(self, api: str, **filters: Unpack[RequestFilter]) -> Fault:
         """Closes the connection before the broker handles the request."""
-        return self.inject("drop", request=api, **filters)
+        return self.inject("lose-request", request=api, **filters)
 
     def delay_response(self, api: str, seconds: float, **filters: Unpack[RequestFilter]) -> Fault:
         """Delays the response by `seconds`."""
-        return self.inject(f"delay {_ms(seconds)}", response=api, **filters)
+        return self.inject(f"delay-response {_ms(seconds)}", response=api, **filters)
 
     def reject(self, api: str, error: str, **filters: Unpack[RequestFilter]) -> Fault:
         """Responds with `error`, such as "NOT_COORDINATOR", without handling the request."""
-        return self.inject(f"refuse {error}", request=api, **filters)
+        return self.inject(f"reject {error}", request=api, **filters)
 
     def hold_at(self, mark: str, *, nth: int = 1) -> Fault:
         """Pauses the broker at `mark`, a named point in its code such as "txn.prepare.persisted", until `resume()`."""
-        return self.inject("hold", mark=mark, nth=nth)
+        return self.inject("block", mark=mark, nth=nth)
 
     def inject(
         self, action: str, *, nth: int = 1, transactional_id: str | None = None, **at: str | bool | None
@@ -119,7 +116,7 @@ class VerdictBroker(BrokerAliases, AbstractContextManager["VerdictBroker"]):
         self._faults.clear()
 
     def resume(self) -> None:
-        """Resumes everything that a hold has paused."""
+        """Resumes everything that `hold_at` or another `block` fault has paused."""
         self._control.post("/continue")
 
     def crash(self, down: float = 0.05) -> None:

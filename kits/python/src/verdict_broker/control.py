@@ -6,10 +6,6 @@ import urllib.request
 from http.client import HTTPException
 from typing import Any
 
-from ._deprecated import PATIENCE_S, ControlAliases
-
-__all__ = ["PATIENCE_S", "REQUEST_TIMEOUT_S", "Control", "VerdictError"]
-
 # Longer than the slowest control request, which is a restart.
 REQUEST_TIMEOUT_S = 60.0
 
@@ -21,7 +17,7 @@ class VerdictError(Exception):
     """The broker rejected a control request or is unreachable."""
 
 
-class Control(ControlAliases):
+class Control:
     """Sends control requests to one broker."""
 
     def __init__(self, url: str) -> None:

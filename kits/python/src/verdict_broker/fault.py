@@ -4,7 +4,6 @@ import time
 from typing import Any
 
 from . import events
-from ._deprecated import FaultAliases
 from .control import Control
 
 
@@ -12,13 +11,13 @@ class UnfiredFaultWarning(UserWarning):
     """A test ended although one of its faults had not fired, so it did not test that fault."""
 
 
-class Fault(FaultAliases):
+class Fault:
     """An injected fault. It fires once, when its trigger matches."""
 
-    def __init__(self, control: Control, number: int, ordered: dict[str, Any]) -> None:
+    def __init__(self, control: Control, number: int, spec: dict[str, Any]) -> None:
         self._control = control
         self._path = f"/faults/{number}"
-        self._spec = ordered
+        self._spec = spec
         self.is_optional = False
         """Whether a test may end although the fault has not fired."""
 
@@ -30,13 +29,12 @@ class Fault(FaultAliases):
     @property
     def fired(self) -> bool:
         """Whether the fault has fired."""
-        # Released brokers send only `struck`. Newer ones send `fired` as well.
-        return bool(self._control.get(self._path)["struck"])
+        return bool(self._control.get(self._path)["fired"])
 
     def wait(self, timeout: float = 10.0) -> None:
         """Blocks until the fault fires. After `timeout` seconds, raises `TimeoutError` with the recent events."""
         deadline = time.monotonic() + timeout
-        while not self._control.get(f"{self._path}?wait_ms={timeout * 1000:.0f}", timeout)["struck"]:
+        while not self._control.get(f"{self._path}?wait_ms={timeout * 1000:.0f}", timeout)["fired"]:
             timeout = deadline - time.monotonic()
             if timeout <= 0:
                 recent = events.table(events.read(self._control, last=20))

@@ -5,7 +5,7 @@ import java.util.Map;
 import java.util.Optional;
 
 /** An injected fault. It fires once, when its trigger matches. */
-public final class Fault extends DeprecatedAliases.FaultMethods {
+public final class Fault {
     private static final int REPORTED_EVENTS = 20;
 
     private final Control control;
@@ -67,7 +67,6 @@ public final class Fault extends DeprecatedAliases.FaultMethods {
 
     private boolean firedWithin(Duration timeout) {
         Object status = control.get(path + "?wait_ms=" + timeout.toMillis(), timeout);
-        // Released brokers send only "struck". Newer ones send "fired" as well.
-        return Json.object(status).get("struck").equals(true);
+        return Json.object(status).get("fired").equals(true);
     }
 }

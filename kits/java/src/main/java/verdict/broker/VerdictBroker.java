@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.Map;
 
 /** A dedicated Kafka broker that starts empty, with methods to inject faults. */
-public final class VerdictBroker extends DeprecatedAliases.BrokerMethods implements AutoCloseable {
+public final class VerdictBroker implements AutoCloseable {
     private static final int MAX_EVENTS = 500_000;
 
     private final Control control;
@@ -98,32 +98,32 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
 
     /** Handles the request, then closes the connection without responding. */
     public Fault loseResponse(RequestFilter filter) {
-        return inject("drop", filter.trigger("response"), filter.number());
+        return inject("lose-response", filter.trigger("response"), filter.number());
     }
 
     /** Handles the request, then sends nothing more on the connection. It stays open, so the client times out. */
     public Fault withholdResponse(RequestFilter filter) {
-        return inject("silence", filter.trigger("response"), filter.number());
+        return inject("hang-response", filter.trigger("response"), filter.number());
     }
 
     /** Closes the connection before the broker handles the request. */
     public Fault loseRequest(RequestFilter filter) {
-        return inject("drop", filter.trigger("request"), filter.number());
+        return inject("lose-request", filter.trigger("request"), filter.number());
     }
 
     /** Delays the response by the given duration. */
     public Fault delayResponse(RequestFilter filter, Duration delay) {
-        return inject("delay " + delay.toMillis(), filter.trigger("response"), filter.number());
+        return inject("delay-response " + delay.toMillis(), filter.trigger("response"), filter.number());
     }
 
     /** Responds with an error, such as {@code "NOT_COORDINATOR"}, without handling the request. */
     public Fault reject(RequestFilter filter, String error) {
-        return inject("refuse " + error, filter.trigger("request"), filter.number());
+        return inject("reject " + error, filter.trigger("request"), filter.number());
     }
 
     /** Pauses the broker at a named point in its code ({@code "txn.prepare.persisted"}) until {@link #resume}. */
     public Fault holdAt(String mark) {
-        return inject("hold", Map.of("mark", mark), 1);
+        return inject("block", Map.of("mark", mark), 1);
     }
 
     /**
@@ -172,7 +172,7 @@ public final class VerdictBroker extends DeprecatedAliases.BrokerMethods impleme
         }
     }
 
-    /** Resumes everything that a hold has paused. */
+    /** Resumes everything that {@link #holdAt} or another {@code block} fault has paused. */
     public void resume() {
         control.post("/continue", null);
     }

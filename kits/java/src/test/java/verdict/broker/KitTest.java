@@ -51,6 +51,21 @@ class KitTest {
     }
 
     @Test
+    void eachMethodInjectsItsFault(VerdictBroker broker) {
+        RequestFilter filter = RequestFilter.of("EndTxn");
+        Map<String, Fault> faults = Map.of(
+                "lose-request", broker.loseRequest(filter),
+                "lose-response", broker.loseResponse(filter),
+                "hang-response", broker.withholdResponse(filter),
+                "delay-response 2000", broker.delayResponse(filter, Duration.ofSeconds(2)),
+                "reject NOT_COORDINATOR", broker.reject(filter, "NOT_COORDINATOR"),
+                "block", broker.holdAt("txn.prepare.persisted"));
+        faults.forEach((action, fault) ->
+                assertTrue(fault.optional().toString().contains(Json.write(action)), fault.toString()));
+        assertTrue(broker.inject("advance-clock 1", Map.of(), 1).fired());
+    }
+
+    @Test
     void faultWithUnknownApiIsRejected(VerdictBroker broker) {
         VerdictException error = assertThrows(VerdictException.class, () -> broker.loseResponse("EndTransaction"));
         assertTrue(error.getMessage().contains("EndTransaction"), error.getMessage());

@@ -61,6 +61,6 @@ class TopicsTest {
         assertFalse(result.holds());
         assertTrue(result.toString().contains("nothing to check"), result.toString());
         assertThrows(IllegalArgumentException.class, () -> broker.check("orders", null));
-        assertThrows(IllegalArgumentException.class, () -> broker.judge("", "receipts"));
+        assertThrows(IllegalArgumentException.class, () -> broker.check("", "receipts"));
     }
 }

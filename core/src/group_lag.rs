@@ -10,7 +10,7 @@ use kacrab_protocol::RawTaggedField;
 use kacrab_protocol::generated::ListOffsetsRequestData;
 use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionResponse;
 
-use crate::cluster::peer_protocol::DELETED_RECORD_TAG;
+use crate::cluster::peer_protocol::PeerField;
 use crate::types::Offset;
 
 /// Returns the number of offsets of the log that a group has yet to read. Without a committed offset, or with
@@ -67,20 +67,19 @@ impl LogStart {
 
     /// Lets a request for the earliest offsets also ask for the last deleted records. Kafka ignores that.
     pub fn extend_request(request: &mut ListOffsetsRequestData) {
-        let field = RawTaggedField { tag: DELETED_RECORD_TAG, data: Bytes::new() };
+        let field = PeerField::DeletedRecord.empty();
         request._unknown_tagged_fields.push(field);
     }
 
     /// Reads the response to such a request.
     #[must_use]
     pub fn from_response(response: &ListOffsetsPartitionResponse) -> Self {
-        let field = response._unknown_tagged_fields.iter().find(|it| it.tag == DELETED_RECORD_TAG);
-        let bytes = field.and_then(|it| it.data.first_chunk().copied());
+        let bytes = PeerField::DeletedRecord.find_array(&response._unknown_tagged_fields);
         Self { offset: response.offset, last_deleted_record: bytes.map(Offset::from_be_bytes) }
     }
 
     pub(crate) fn is_requested(request: &ListOffsetsRequestData) -> bool {
-        request._unknown_tagged_fields.iter().any(|it| it.tag == DELETED_RECORD_TAG)
+        PeerField::DeletedRecord.is_in(&request._unknown_tagged_fields)
     }
 
     pub(crate) fn response_fields(self) -> Vec<RawTaggedField> {
@@ -88,7 +87,7 @@ impl LogStart {
             return Vec::new();
         };
         let data = Bytes::copy_from_slice(&last.to_be_bytes());
-        vec![RawTaggedField { tag: DELETED_RECORD_TAG, data }]
+        vec![PeerField::DeletedRecord.with(data)]
     }
 }
 

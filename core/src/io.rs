@@ -188,11 +188,3 @@ pub enum Output {
     /// The final checkpoint is durable. The driver must send no further input.
     Stopped,
 }
-
-// Names of earlier releases.
-renamed! {
-    FileRun => FileRegion,
-    Elsewhere => RemoteFile,
-}
-#[doc(hidden)]
-pub use self::IoQueue as Lane;

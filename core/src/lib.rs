@@ -29,15 +29,6 @@
 #![forbid(unsafe_code)]
 extern crate alloc;
 
-/// Keeps the former names of structs with named fields, with a warning. Other items are re-exported,
-/// which cannot warn, because an alias would not name their constructors or import their variants.
-macro_rules! renamed {
-    ($($former:ident => $name:ident,)*) => {$(
-        #[deprecated = concat!("renamed to `", stringify!($name), "`")]
-        #[doc(hidden)]
-        pub type $former = $name;
-    )*};
-}
 #[cfg(test)]
 extern crate std;
 
@@ -47,7 +38,6 @@ mod audit;
 pub mod backup;
 mod broker;
 pub mod cluster;
-mod compat;
 pub mod config;
 pub mod error;
 mod error_codes;
@@ -77,9 +67,6 @@ pub use verdict_wire as wire;
 
 #[doc(hidden)]
 pub use crate::audit::AUDIT_TARGET;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::root::*;
 #[doc(hidden)]
 pub use crate::share::ShareRecordType;
 pub use crate::share::share_state_leader_epoch;

@@ -9,6 +9,8 @@ pub fn is_unprintable(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
+        // XML cannot contain these two, not even as references.
+        || matches!(character, '\u{fffe}' | '\u{ffff}')
 }
 
 /// Replaces each [unprintable](is_unprintable) character with an escape such as `\n` or `\u{1b}`.

@@ -95,7 +95,6 @@ pub(crate) struct StateLimit {
     /// The limit in effect: that of a dynamic config, or else the static one.
     pub(crate) bytes_max: u64,
     static_bytes: u64,
-    is_dynamic: bool,
     pub(crate) rejected: u64,
     pub(crate) warned_at: Option<Timestamp>,
     pub(crate) early_expiry_logged_at: Option<Timestamp>,
@@ -104,12 +103,11 @@ pub(crate) struct StateLimit {
     used_shares: ChunkMap<Principal, u64>,
 }
 
-impl Default for StateLimit {
-    fn default() -> Self {
+impl StateLimit {
+    pub(crate) fn new(static_bytes: u64) -> Self {
         Self {
-            bytes_max: u64::MAX,
-            static_bytes: u64::MAX,
-            is_dynamic: false,
+            bytes_max: static_bytes,
+            static_bytes,
             rejected: 0,
             warned_at: None,
             early_expiry_logged_at: None,
@@ -117,18 +115,8 @@ impl Default for StateLimit {
             used_shares: ChunkMap::new(),
         }
     }
-}
-
-impl StateLimit {
-    pub(crate) const fn set_static(&mut self, bytes: u64) {
-        self.static_bytes = bytes;
-        if !self.is_dynamic {
-            self.bytes_max = bytes;
-        }
-    }
 
     pub(crate) fn set_dynamic(&mut self, bytes: Option<u64>) {
-        self.is_dynamic = bytes.is_some();
         self.bytes_max = bytes.unwrap_or(self.static_bytes);
     }
 

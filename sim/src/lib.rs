@@ -10,17 +10,16 @@
 //! # Ok::<(), verdict_sim::scenario::ScenarioError>(())
 //! ```
 //!
-//! Running a [`scenario`] is the supported use of this crate. Its other public items remain for
-//! programs that were written against earlier releases.
+//! Running a [`scenario`] is the supported use of this crate. Its other public items exist for
+//! the command line and the tests, and can change in any release.
 //!
 //! To work on the simulator, start with `sim/README.md`.
 
 mod checks;
-mod compat;
-pub mod env;
+mod env;
 pub mod exit_codes;
-mod faults;
-pub mod marks;
+pub mod faults;
+mod marks;
 mod requests;
 pub mod scenario;
 pub mod search;
@@ -31,8 +30,5 @@ pub mod world;
 
 pub use verdict_judge::{history, oracles};
 
-#[deprecated]
 #[doc(hidden)]
-pub use crate::compat::former_names::root::*;
-pub use crate::compat::paths::*;
-pub use crate::compat::{choices, clients};
+pub use self::checks::conformance::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};

@@ -25,7 +25,7 @@ thread_local! {
 }
 
 /// Installs the subscriber. Only the first call in a process has an effect.
-pub fn install() {
+pub(crate) fn install() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
         // If a subscriber is already installed, for example by a test, it stays and marks are not
@@ -36,13 +36,13 @@ pub fn install() {
 
 /// Returns how often a mark was hit on this thread since the last [`take`].
 #[must_use]
-pub fn count(mark: Mark) -> u64 {
+pub(crate) fn count(mark: Mark) -> u64 {
     COUNTS.with(|counts| counts[mark as usize % SLOTS].get())
 }
 
 /// Returns the total number of mark hits on this thread since the last [`take`].
 #[must_use]
-pub fn total() -> u64 {
+pub(crate) fn total() -> u64 {
     TOTAL.get()
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn first_hit(mark: Mark) -> Option<u64> {
 
 /// Returns this thread's counts, in the order of [`Mark::ALL`], and resets them.
 #[must_use]
-pub fn take() -> Vec<u64> {
+pub(crate) fn take() -> Vec<u64> {
     TOTAL.set(0);
     EVENT.set(0);
     COUNTS.with(|counts| {
@@ -117,7 +117,7 @@ pub(crate) fn without_counting<T>(work: impl FnOnce() -> T) -> T {
 
 /// Returns the names of the marks that were hit. `counts` is in the order of [`Mark::ALL`].
 #[must_use]
-pub fn names_hit(counts: &[u64]) -> Vec<String> {
+pub(crate) fn names_hit(counts: &[u64]) -> Vec<String> {
     let hit = Mark::ALL.iter().zip(counts).filter(|&(_, &count)| count > 0);
     hit.map(|(mark, _)| mark.name().to_owned()).collect()
 }

@@ -9,9 +9,9 @@ use verdict_core::wire::{Request, TxnOffsetCommitPartition};
 use crate::history::PartitionNumber;
 
 /// The main topic, which the oracles check.
-pub const TOPIC: &str = "t";
+pub(crate) const TOPIC: &str = "t";
 /// A topic that is repeatedly created and deleted. The oracles ignore it.
-pub const SIDE_TOPIC: &str = "u";
+pub(crate) const SIDE_TOPIC: &str = "u";
 /// The number of partitions of the side topic.
 pub(crate) const SIDE_PARTS: i32 = 3;
 /// The user that the client with changing ACLs authenticates as.

@@ -2,11 +2,11 @@
 //! same on every machine.
 
 use allocation_counter::measure;
-use verdict_sim::choices::ChoiceSource;
-use verdict_sim::env::scripted_faults::ScriptedFaults;
-use verdict_sim::explore::run_world;
+use verdict_sim::faults::ScriptedFaults;
+use verdict_sim::faults::choices::ChoiceSource;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::{Plan, World, WorldOverrides};
+use verdict_sim::world::run::run_world;
+use verdict_sim::world::{World, WorldOverrides, WorldPlan};
 
 const SEEDS: u64 = 40;
 
@@ -22,7 +22,7 @@ const ALLOCATIONS_PER_INPUT_MAX: u64 = 33;
 fn inputs_of(seed: u64) -> u64 {
     let run = run_world(|| {
         let mut choices = ChoiceSource::seeded(seed);
-        let mut plan = Plan::draw(&mut choices, WorldOverrides::default());
+        let mut plan = WorldPlan::draw(&mut choices, WorldOverrides::default());
         plan.remove_checks();
         World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     });

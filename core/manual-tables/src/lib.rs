@@ -2,8 +2,9 @@
 //!
 //! A part stands between `<!-- generated: NAME -->` and `<!-- end -->`, which may be inside a table
 //! cell. `VERDICT_BLESS=1 cargo test --workspace manual_lists` regenerates all parts.
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
-use std::fmt::Display;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -56,11 +57,6 @@ pub fn table<const COLUMNS: usize>(
         text += &format!("| {} |\n", row.join(" | "));
     }
     text
-}
-
-/// Formats an entry of the table of former names.
-pub fn former_name(current: impl Display, former: impl Display) -> String {
-    format!("`{current}` (`{former}`)")
 }
 
 #[cfg(test)]

@@ -207,7 +207,7 @@ pub struct Authorizer {
 impl Authorizer {
     /// Returns whether the principal is a super user.
     #[must_use]
-    pub fn is_super_user(&self, requester: &RequestPrincipal) -> bool {
+    pub(crate) fn is_super_user(&self, requester: &RequestPrincipal) -> bool {
         self.super_users.contains(requester.principal.as_str())
     }
 
@@ -242,7 +242,7 @@ impl Authorizer {
     /// Returns whether the principal is authorized to perform `operation` on at least one resource
     /// of the given type (Kafka's `authorizeByResourceType`).
     #[must_use]
-    pub fn may_any(
+    pub(crate) fn may_any(
         &self,
         acls: &AclIndex,
         requester: &RequestPrincipal,

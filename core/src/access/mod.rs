@@ -86,12 +86,3 @@ impl AccessImage {
         self.users.iter().map(|((user, mechanism), credential)| (user, *mechanism, credential))
     }
 }
-
-// Names of earlier releases.
-renamed! {
-    Access => AccessImage,
-    Acls => AclIndex,
-    Who => RequestPrincipal,
-}
-#[doc(hidden)]
-pub use self::AclResource as Resource;

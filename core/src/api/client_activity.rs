@@ -12,7 +12,7 @@ use verdict_collections::{ChunkMap, IndirectSort};
 
 use crate::access::AclResource;
 use crate::audit::ClientIdentity;
-use crate::cluster::peer_protocol::REPORTS_TAG;
+use crate::cluster::peer_protocol::PeerField;
 use crate::codec::{RecordReader, put_compact_string};
 use crate::types::{ProducerEpoch, ProducerId};
 
@@ -99,15 +99,14 @@ impl ClientReport {
             data.put_i64(report.last_ms);
             put_compact_string(&mut data, &report.clients);
         }
-        RawTaggedField { tag: REPORTS_TAG, data: data.freeze() }
+        PeerField::Reports.with(data.freeze())
     }
 
     /// Returns the reports up to the first unreadable one, or `None` if the field is absent.
     #[must_use]
     pub fn decode(fields: &[RawTaggedField]) -> Option<Vec<Self>> {
         use ClientReportKind::{Fencing, OpenTransaction, Rebalancing, SkippedRecords, Writes};
-        let mut reader =
-            RecordReader::new(&fields.iter().find(|field| field.tag == REPORTS_TAG)?.data);
+        let mut reader = RecordReader::new(PeerField::Reports.find(fields)?);
         let next = || {
             let kind = reader.i8().ok()?;
             Some(Self {

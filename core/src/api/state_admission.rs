@@ -106,10 +106,6 @@ struct Join<'a> {
 }
 
 impl ApiBroker {
-    pub(crate) const fn set_state_limit(&mut self, kind: StateKind, bytes: u64) {
-        self.state_limits[kind as usize].set_static(bytes);
-    }
-
     /// Returns whether a limit that is still reached has rejected a request recently.
     pub(crate) fn is_rejecting_state(&self) -> bool {
         let is_recent = |at| self.now.at.ms_since(at) < PROBLEM_MS;

@@ -6,7 +6,7 @@ use core::num::NonZeroUsize;
 use verdict_collections::ChunkSet;
 
 use super::error::BackupError;
-use super::io::{BucketIo, get, list_keys, perform_all};
+use super::io::{BucketIo, get, list_keys, perform_all, read_decoded};
 use super::manifest::{
     MANIFESTS, Manifest, ManifestError, PIECES, PieceId, StorageKind, manifest_key,
     parse_manifest_key, total_bytes,
@@ -79,14 +79,8 @@ pub(super) fn read_manifest(
     number: u64,
 ) -> Result<Manifest, BackupError> {
     let key = manifest_key(number);
-    let mut read = || {
-        let bytes = get(backups, &key)?.ok_or(BackupError::UnknownBackup(number))?;
-        Ok::<_, BackupError>(Manifest::decode(&bytes))
-    };
-    let mut manifest = read()?;
-    if manifest.is_err() {
-        manifest = read()?;
-    }
+    let read = || get(backups, &key)?.ok_or(BackupError::UnknownBackup(number));
+    let manifest = read_decoded(&key, read, |bytes| Manifest::decode(&bytes))?;
     manifest.map_err(|error| match error {
         ManifestError::Corrupt => BackupError::DamagedBackup { key, problem: "is corrupt" },
         ManifestError::UnsupportedFormat(format) => BackupError::UnsupportedFormat(format),

@@ -14,9 +14,9 @@ use super::io::{BucketIo, NewObject, Observer, Storage, create_all, perform_all}
 use super::manifest::{Manifest, StorageKind, manifest_key};
 use super::source_id::SourceId;
 use super::writer::{Attempt, BackupWriter};
+use crate::backup::cluster::{ClusterCopier, identify_bucket};
 use crate::backup::directory::{copy_directory, ensure_data_directory, identify_directory};
 use crate::cluster::BucketOp;
-use crate::cluster::backup::{ClusterCopier, identify_bucket};
 
 const ATTEMPTS_MAX: u32 = 100;
 /// The number of consecutive attempts with the same problem after which it counts as damage.

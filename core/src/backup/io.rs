@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use verdict_store::repeated_read::{UNSTABLE, read_until_confirmed};
+use verdict_store::repeated_read::{Agreement, RepeatedRead, UNSTABLE, read_until_confirmed};
 
 use super::error::BackupError;
 use crate::cluster::resolve_rejected_put;
@@ -69,7 +69,7 @@ pub(crate) fn get(bucket: &mut BucketIo<'_>, key: &str) -> Result<Option<Bytes>,
     Ok(get_all(bucket, [key.into()])?.pop().flatten())
 }
 
-/// Like [`get_all`], with a second GET for each object that is not valid.
+/// Like [`get_all`], until each object is valid or two reads of it agree.
 pub(crate) fn get_all_valid(
     bucket: &mut BucketIo<'_>,
     keys: impl IntoIterator<Item = String>,
@@ -86,6 +86,29 @@ pub(crate) fn get_all_valid(
         )?;
     }
     Ok(objects)
+}
+
+/// Calls `read` until `decode` accepts its bytes, or has rejected the same bytes twice.
+pub(crate) fn read_decoded<B: Clone + PartialEq, T, E>(
+    key: &str,
+    mut read: impl FnMut() -> Result<B, BackupError>,
+    decode: impl Fn(B) -> Result<T, E>,
+) -> Result<Result<T, E>, BackupError> {
+    let mut bad_reads = RepeatedRead::default();
+    loop {
+        let bytes = read()?;
+        let decoded = decode(bytes.clone());
+        if decoded.is_ok() {
+            return Ok(decoded);
+        }
+        match bad_reads.add(bytes) {
+            Agreement::Confirmed => return Ok(decoded),
+            Agreement::ReadAgain => {}
+            Agreement::Unstable => {
+                return Err(BackupError::Bucket(alloc::format!("{key} {UNSTABLE}")));
+            }
+        }
+    }
 }
 
 pub(crate) fn keys_of(outcome: BucketOutcome) -> Vec<String> {

@@ -14,22 +14,23 @@
 //! All I/O goes through synchronous callbacks.
 
 mod catalog;
+mod cluster;
 mod create;
 mod directory;
-pub(crate) mod error;
+mod error;
 pub mod fuzz;
-pub(crate) mod io;
-pub(crate) mod manifest;
+mod io;
+mod manifest;
 mod pieces;
 mod reader;
 mod restore;
 mod restore_time;
-pub(crate) mod source_id;
+mod source_id;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
-pub(crate) mod writer;
+mod writer;
 
 pub use self::catalog::{BackupInfo, PruneReport, describe, list, prune};
 pub use self::create::{BackupOptions, BackupReport, create};

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::error::BackupError;
-use super::io::{BucketIo, get, get_all};
+use super::io::{BucketIo, get, get_all, read_decoded};
 use super::manifest::{Chunk, Piece};
 
 /// The number of pieces that are downloaded together.
@@ -14,17 +14,17 @@ pub(super) const DOWNLOADS_MAX: usize = 4;
 /// The verified chunks of a piece, or its damage.
 type PieceContent = Result<Vec<(Chunk, Bytes)>, BackupError>;
 
-/// Downloads and verifies pieces. A piece counts as damaged only if a second download is invalid too.
+/// Downloads and verifies pieces. A piece counts as damaged only if two downloads agree.
 pub(super) fn read_pieces(
     backups: &mut BucketIo<'_>,
     pieces: &[Piece],
 ) -> Result<Vec<PieceContent>, BackupError> {
     let objects = get_all(backups, pieces.iter().map(|piece| piece.id.key()))?;
-    let contents =
-        pieces.iter().zip(objects).map(|(piece, object)| match verified_chunks(piece, object) {
-            Ok(chunks) => Ok(Ok(chunks)),
-            Err(_) => Ok(verified_chunks(piece, get(backups, &piece.id.key())?)),
-        });
+    let contents = pieces.iter().zip(objects).map(|(piece, object)| {
+        let (key, mut first) = (piece.id.key(), Some(object));
+        let read = || first.take().map_or_else(|| get(backups, &key), Ok);
+        read_decoded(&key, read, |object| verified_chunks(piece, object))
+    });
     contents.collect()
 }
 

@@ -6,12 +6,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::error::{BackupError, CopyError};
-use super::io::{BucketIo, perform_all};
+use super::io::{BucketIo, perform_all, read_decoded};
 use super::manifest::{Chunk, FileEntry, Manifest, StorageKind, manifest_key, total_bytes};
 use super::source_id::SourceId;
+use crate::backup::cluster::identify_bucket;
 use crate::backup::directory::identify_directory;
 use crate::batch::join;
-use crate::cluster::backup::identify_bucket;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::io::{FileError, FileOp, FileOutcome, FileResult};
 
@@ -95,11 +95,7 @@ impl<'a> BackupReader<'a, '_> {
             to_skip -= start;
             to_read -= count;
             if count > 0 && self.error.is_none() {
-                let mut read = self.read_chunk(*chunk);
-                if matches!(read, Err(BackupError::DamagedBackup { .. })) {
-                    read = self.read_chunk(*chunk);
-                }
-                match read {
+                match self.read_chunk(*chunk) {
                     Ok(bytes) => parts.push(bytes.slice(start..start + count)),
                     Err(error) => self.error = Some(error),
                 }
@@ -114,11 +110,15 @@ impl<'a> BackupReader<'a, '_> {
             Some((piece.id.key(), u64::from(*position)))
         });
         let (key, position) = location.expect("every chunk of a decoded manifest is in a piece");
-        let read = BucketOp::Read { key: key.clone(), position, length: chunk.length };
-        match perform_all(self.backups, [read])?.pop().and_then(BucketOutcome::into_bytes) {
+        let op = BucketOp::Read { key: key.clone(), position, length: chunk.length };
+        let read = || {
+            Ok(perform_all(self.backups, [op.clone()])?.pop().and_then(BucketOutcome::into_bytes))
+        };
+        let verified = read_decoded(&key, read, |bytes| match bytes {
             Some(bytes) if Chunk::of(&bytes) == chunk => Ok(bytes),
-            Some(_) => Err(BackupError::DamagedBackup { key, problem: "is corrupt" }),
-            None => Err(BackupError::DamagedBackup { key, problem: "is missing" }),
-        }
+            Some(_) => Err("is corrupt"),
+            None => Err("is missing"),
+        })?;
+        verified.map_err(|problem| BackupError::DamagedBackup { key, problem })
     }
 }

@@ -17,8 +17,8 @@ use super::io::{
 use super::manifest::{Chunk, Manifest, StorageKind, digest, total_bytes};
 use super::pieces::{DOWNLOADS_MAX, read_pieces};
 use super::restore_time::RestoreTime;
+use crate::backup::cluster::{end_incarnations, skip_leader_epochs, starts_metadata};
 use crate::batch::join;
-use crate::cluster::backup::{end_incarnations, skip_leader_epochs, starts_metadata};
 use crate::cluster::migration::founding_key;
 use crate::cluster::{BucketOp, BucketOutcome};
 use crate::damage::Progress;

@@ -1,5 +1,7 @@
 //! Tests of the backup format. `store::tests` and `node::tests` test the copying of live data.
 
+use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::RefCell;
@@ -8,7 +10,7 @@ use core::num::NonZeroUsize;
 use super::manifest::{FileEntry, Manifest, ManifestError, digest, manifest_key};
 use super::testing::{TestBackups, TestObserver, bucket_io, corrupt_object};
 use super::*;
-use crate::cluster::BucketOp;
+use crate::cluster::{BucketOp, BucketOutcome};
 use crate::in_memory::fuzz::machine;
 use crate::in_memory::{InMemoryBucket, InMemoryDriver, InMemoryFiles, small};
 use crate::testing::for_random_inputs;
@@ -41,6 +43,25 @@ fn corruption_of_any_object_is_detected() {
         let expected = BackupError::DamagedBackup { key: key.clone(), problem: "is corrupt" };
         assert_eq!(damaged.verify(1), Err(expected));
     }
+}
+
+#[test]
+fn differing_bad_reads_do_not_make_a_backup_damaged() {
+    let (mut backups, _) = one_backup();
+    let mut reads = BTreeMap::<String, usize>::new();
+    let mut target = |ops: Vec<BucketOp>| {
+        let mut outcomes = bucket_io(&mut backups.0)(ops.clone())?;
+        for (op, outcome) in ops.iter().zip(&mut outcomes) {
+            if let BucketOutcome::Bytes(bytes) = outcome {
+                let count = reads.entry(format!("{op:?}")).or_default();
+                *count += 1;
+                bytes.truncate(bytes.len().saturating_sub(*count % 4));
+            }
+        }
+        Ok(outcomes)
+    };
+    assert_eq!(verify(&mut target, 1, &mut TestObserver::default()), Ok(()));
+    assert!(catalog::identify(&mut target, 1).unwrap().is_some());
 }
 
 #[test]

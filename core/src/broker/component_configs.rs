@@ -100,7 +100,7 @@ pub(super) fn store(config: &BrokerConfig) -> StoreConfig {
         )
         .unwrap_or(usize::MAX)
         .max(1),
-        place_bytes_min: direct_write_bytes_min(config),
+        direct_write_bytes_min: direct_write_bytes_min(config),
         unread_bytes_min: config.verdict_sendfile_min_bytes,
         ..StoreConfig::default()
     }
@@ -125,7 +125,7 @@ pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
 /// With fsync, the store writes nothing directly. It needs a configured size only to recover a
 /// corrupt journal of a release up to 0.3.0, which did.
 pub(super) fn direct_write_bytes_min(config: &BrokerConfig) -> u64 {
-    match (config.verdict_place_bytes, config.verdict_durability) {
+    match (config.verdict_direct_write_bytes, config.verdict_durability) {
         (i64::MAX, _) | (..0, Durability::Fsync) => u64::MAX,
         (..0, Durability::Os) => DIRECT_WRITE_BYTES,
         (bytes, _) => bytes.unsigned_abs(),
@@ -223,7 +223,7 @@ mod tests {
             verdict_journal_bytes: 1 << 20,
             log_index_interval_bytes: 123,
             verdict_cache_bytes: 456,
-            verdict_place_bytes: 321,
+            verdict_direct_write_bytes: 321,
             verdict_sendfile_min_bytes: 654,
             verdict_checkpoint_interval_ms: 789,
             ..BrokerConfig::default()
@@ -236,7 +236,7 @@ mod tests {
             checkpoint_interval_ms: 789,
             write_behind_bytes: 4 << 10,
             sync_files_max: 32,
-            place_bytes_min: 321,
+            direct_write_bytes_min: 321,
             unread_bytes_min: 654,
             ..StoreConfig::default()
         };
@@ -256,7 +256,7 @@ mod tests {
             (i64::MAX, Os, u64::MAX),
         ] {
             let config = BrokerConfig {
-                verdict_place_bytes: bytes,
+                verdict_direct_write_bytes: bytes,
                 verdict_durability: durability,
                 ..BrokerConfig::default()
             };

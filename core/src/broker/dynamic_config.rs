@@ -92,7 +92,7 @@ impl<A> Broker<A> {
         }
         let mut config = self.static_config.clone();
         for (name, value) in values {
-            match config.set_exact(name, value) {
+            match config.set(name, value) {
                 // An older release may have accepted a value that this one rejects.
                 Err(error) if set.contains_key(name) => return Err(error.to_string()),
                 _ => {}
@@ -116,11 +116,11 @@ impl<A> Broker<A> {
 
     /// Logs a warning if the batch size limit of a topic, or else of the broker, exceeds the memory.
     pub(super) fn warn_of_batch_limit(&self, topic: Option<&TopicName>, bytes: i32) {
-        if u64::from(bytes.unsigned_abs()) > self.request_bytes_max {
+        if u64::from(bytes.unsigned_abs()) > self.config.limits.request_bytes {
             tracing::warn!(
                 topic = topic.map(TopicName::as_str),
                 bytes,
-                bytes_max = self.request_bytes_max,
+                bytes_max = self.config.limits.request_bytes,
                 "the configured batch size is too large for the memory limit, so larger records get \
                  MESSAGE_TOO_LARGE; raise verdict.memory.bytes"
             );
@@ -146,7 +146,7 @@ impl<A> Broker<A> {
         let mut config = self.static_config.clone();
         for (name, value) in self.meta.inherited_retention_in_effect().iter() {
             // A value that only another release accepts must not stop the broker.
-            let _ = config.set_exact(name, value);
+            let _ = config.set(name, value);
         }
         for (name, value) in self.meta.dynamic_configs() {
             // Ignore configs that only a later release can set dynamically.

@@ -75,7 +75,7 @@ use crate::share::ShareCoordinator;
 use crate::state_limits::{StateKind, StateLimit};
 use crate::store::Store;
 use crate::time::{Now, Timestamp};
-use crate::txn::TxnCoordinator;
+use crate::txn::{Deployment, TxnCoordinator};
 use crate::types::{Offset, PartitionId, ProducerId};
 
 /// The state machines, the open turn and the actions that wait for persistence.
@@ -90,10 +90,6 @@ pub(crate) struct Broker<A> {
     /// Whether a change to configs or partition counts is being written.
     change_in_flight: bool,
     pub(crate) state_limits: [StateLimit; StateKind::ALL.len()],
-    /// The size of the largest request that the driver keeps in memory.
-    pub(crate) request_bytes_max: u64,
-    /// A cap on the items in one step of any sweep.
-    pub(crate) step_items_max: usize,
     pub(crate) now: Now,
     phase: BrokerPhase,
     pub(crate) boot: BootState,
@@ -133,6 +129,14 @@ pub(crate) struct Broker<A> {
 impl<A> Broker<A> {
     /// Creates a broker. No files are read until it is started.
     pub(crate) fn new(config: BrokerConfig, api: A) -> Self {
+        Self::in_mode(config, BrokerMode::Standalone, api)
+    }
+
+    fn in_mode(config: BrokerConfig, mode: BrokerMode, api: A) -> Self {
+        let deployment = match mode {
+            BrokerMode::Standalone => Deployment::SingleNode,
+            BrokerMode::ExternalMetadata | BrokerMode::Bucket => Deployment::Replicated,
+        };
         let mut meta =
             MetadataImage::new(component_configs::meta(&config), IdGenerator::new(config.entropy));
         meta.skip_producer_ids(config.skipped_producer_ids());
@@ -146,7 +150,7 @@ impl<A> Broker<A> {
             boot: BootState::default(),
             meta,
             partitions: OpenPartitions::default(),
-            txn: TxnCoordinator::new(component_configs::txn(&config))
+            txn: TxnCoordinator::for_deployment(component_configs::txn(&config), deployment)
                 .with_first_epoch(config.first_producer_epoch),
             group: GroupCoordinator::new(component_configs::group(&config)),
             share: ShareCoordinator::new(
@@ -164,7 +168,7 @@ impl<A> Broker<A> {
             turns: TurnQueue::default(),
             replays: LogReplays::default(),
             timers: BrokerTimerQueue::default(),
-            mode: BrokerMode::Standalone,
+            mode,
             cluster: BrokerClusterState::default(),
             cleaner: CleaningScheduler::default(),
             deleted_logs: DeletedLogProducers::default(),
@@ -174,12 +178,16 @@ impl<A> Broker<A> {
             opened_connections: 0,
             reserved_producer_ids: 0..0,
             change_in_flight: false,
-            state_limits: Default::default(),
-            request_bytes_max: u64::MAX,
-            step_items_max: usize::MAX,
+            state_limits: core::array::from_fn(|kind| {
+                StateLimit::new(config.limits.state_bytes(StateKind::ALL[kind]))
+            }),
             static_config: config.clone(),
             config,
         };
+        let limits = broker.config.limits;
+        broker.store.set_index_limit(limits.index_bytes);
+        broker.txn.set_step_items(limits.step_items.get());
+        broker.group.set_step_items(limits.step_items.get());
         let process = IdGenerator::new(broker.config.entropy.rotate_left(64)).next_id().0 as u64;
         broker.cluster.peers.process = process ^ u64::from(broker.config.node_id.cast_unsigned());
         broker.update_log_order();

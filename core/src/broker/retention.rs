@@ -29,7 +29,7 @@ impl<A> Broker<A> {
         let mut last = None;
         let mut due = Vec::new();
         let mut checked = 0;
-        let logs_max = LOGS_PER_TICK.min(self.step_items_max);
+        let logs_max = LOGS_PER_TICK.min(self.config.limits.step_items.get());
         for (id, partition) in self.partitions.range((begin, Bound::Unbounded)).take(logs_max) {
             last = Some(*id);
             checked += 1;

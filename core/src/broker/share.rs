@@ -58,7 +58,7 @@ impl<A> Broker<A> {
         });
         let mut visited = 0;
         for id in ids {
-            if visited >= STATES_PER_TICK.min(self.step_items_max) {
+            if visited >= STATES_PER_TICK.min(self.config.limits.step_items.get()) {
                 let timer = BrokerTimer::PruneShareState(id.partition);
                 return self.timers.set(self.now.at.after_ms(1), timer);
             }

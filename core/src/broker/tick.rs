@@ -75,7 +75,7 @@ impl<A> Broker<A> {
 
     fn expire_producers(&mut self, mut next: Option<(PartitionId, ProducerId)>) {
         let now_ms = self.now.wall_ms;
-        let mut left = PRODUCERS_PER_TICK.min(self.step_items_max);
+        let mut left = PRODUCERS_PER_TICK.min(self.config.limits.step_items.get());
         let mut bound = next.map_or(Bound::Unbounded, |(id, _)| Bound::Included(id));
         while let Some((&id, partition)) = self.partitions.range((bound, Bound::Unbounded)).next() {
             let from = next.filter(|(of, _)| *of == id).map_or(ProducerId::MIN, |(_, from)| from);

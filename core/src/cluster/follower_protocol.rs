@@ -9,10 +9,9 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::generated::{ListOffsetsRequestData, ListOffsetsResponseData};
-use kacrab_protocol::tagged::RawTaggedField;
 
 use super::NodeId;
-use super::peer_protocol::FOLLOWER_TAG;
+use super::peer_protocol::PeerField;
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_string, put_uvarint,
 };
@@ -142,17 +141,14 @@ impl FollowerRequest {
     pub(crate) fn to_request(&self, from: NodeId) -> Request {
         Request::ListOffsets(ListOffsetsRequestData {
             replica_id: from,
-            _unknown_tagged_fields: alloc::vec![RawTaggedField {
-                tag: FOLLOWER_TAG,
-                data: self.encode()
-            }],
+            _unknown_tagged_fields: alloc::vec![PeerField::Follower.with(self.encode())],
             ..Default::default()
         })
     }
 
     /// Returns the message of a ListOffsets request, if it has a valid one.
     pub(super) fn from_request(request: &ListOffsetsRequestData) -> Option<Self> {
-        Self::decode(field(&request._unknown_tagged_fields)?).ok()
+        Self::decode(PeerField::Follower.find(&request._unknown_tagged_fields)?).ok()
     }
 
     fn encode(&self) -> Bytes {
@@ -204,10 +200,7 @@ impl FollowerRequest {
 impl FollowerResponse {
     pub(crate) fn to_response(&self) -> Response {
         Response::ListOffsets(ListOffsetsResponseData {
-            _unknown_tagged_fields: alloc::vec![RawTaggedField {
-                tag: FOLLOWER_TAG,
-                data: self.encode()
-            }],
+            _unknown_tagged_fields: alloc::vec![PeerField::Follower.with(self.encode())],
             ..Default::default()
         })
     }
@@ -220,7 +213,7 @@ impl FollowerResponse {
     /// Returns the message of a response, unless the leader has rejected the request.
     pub(crate) fn from_response(response: &Response) -> Option<Self> {
         let Response::ListOffsets(data) = response else { return None };
-        Self::decode(field(&data._unknown_tagged_fields)?).ok()
+        Self::decode(PeerField::Follower.find(&data._unknown_tagged_fields)?).ok()
     }
 
     fn encode(&self) -> Bytes {
@@ -241,10 +234,6 @@ impl FollowerResponse {
             kind => Err(RecordDecodeError::UnknownVersion(kind.into())),
         }
     }
-}
-
-fn field(fields: &[RawTaggedField]) -> Option<&[u8]> {
-    fields.iter().find(|field| field.tag == FOLLOWER_TAG).map(|field| &field.data[..])
 }
 
 fn put_array<T>(out: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, &T)) {

@@ -29,7 +29,6 @@ pub fn read_any_object(data: &[u8]) {
         evidence::unpack_journal(&bytes, 0),
         changes::decode(&bytes),
         checkpoint_format::decode(BucketObjectKind::Checkpoint, &bytes),
-        checkpoint_format::decode(BucketObjectKind::CheckpointV1, &bytes),
         LogStateSnapshot::decode(data),
         checkpoint_format::decode(BucketObjectKind::CheckpointV3, &bytes),
         LayerReader::new(Incarnation(0), data, |_| true).and_then(LayerReader::finish),

@@ -29,13 +29,13 @@ use crate::types::{Offset, PartitionId, TopicId};
 const NUMBER_WIDTH: usize = 20;
 
 /// The key prefix of all incarnations.
-pub(super) const INCARNATIONS: &str = "lives";
+pub(crate) const INCARNATIONS: &str = "lives";
 /// The key prefix of all shared objects.
-pub(super) const SHARED: &str = "segments/shared";
+pub(crate) const SHARED: &str = "segments/shared";
 /// The key prefix of the metadata chain.
-pub(super) const METADATA: &str = "metadata";
+pub(crate) const METADATA: &str = "metadata";
 /// The key prefix of the metadata snapshots.
-pub(super) const SNAPSHOTS: &str = "snapshots";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// The key prefix of the metadata bundles.
 pub(super) const BUNDLES: &str = "volumes";
 /// The key prefix of the objects with which starting brokers test conditional PUTs.
@@ -48,7 +48,7 @@ pub const RETIRED_KEY: &str = "verdict-retired";
 pub(super) const QUARANTINE: &str = "quarantine";
 
 /// Returns the key prefix of an incarnation's objects.
-pub(super) fn incarnation(life: Incarnation) -> String {
+pub(crate) fn incarnation(life: Incarnation) -> String {
     hashed(INCARNATIONS, life)
 }
 
@@ -86,7 +86,7 @@ fn numbered(prefix: impl Into<String>, number: u64) -> String {
 }
 
 /// Returns the incarnation that an object belongs to.
-pub(super) fn incarnation_of(key: &str) -> Option<Incarnation> {
+pub(crate) fn incarnation_of(key: &str) -> Option<Incarnation> {
     let (_, number) = key.strip_prefix(INCARNATIONS)?.split('/').nth(1)?.split_once('-')?;
     number.parse().ok().map(Incarnation)
 }
@@ -102,55 +102,55 @@ pub(super) fn checkpoint_numbers(of: Incarnation, keys: &[String]) -> ChunkSet<u
 }
 
 /// Returns the numbers of the keys that have the form `prefix/NUMBER`.
-pub(super) fn numbers(prefix: &str, keys: &[String]) -> ChunkSet<u64> {
+pub(crate) fn numbers(prefix: &str, keys: &[String]) -> ChunkSet<u64> {
     keys.iter()
         .filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('/')?.parse().ok())
         .collect()
 }
 
 /// Returns the key of a journal object.
-pub(super) fn journal(of: Incarnation, number: u64) -> String {
+pub(crate) fn journal(of: Incarnation, number: u64) -> String {
     numbered(incarnation(of) + "/journal", number)
 }
 
 /// Returns the key of a checkpoint, which is named after the first journal object that it does not
 /// cover.
-pub(super) fn checkpoint(of: Incarnation, number: u64) -> String {
+pub(crate) fn checkpoint(of: Incarnation, number: u64) -> String {
     numbered(incarnation(of) + "/checkpoint", number)
 }
 
 /// Returns the key of a checkpoint, or that of the first journal object if there is none.
-pub(super) fn base(of: Incarnation, newest_checkpoint: Option<u64>) -> String {
+pub(crate) fn base(of: Incarnation, newest_checkpoint: Option<u64>) -> String {
     newest_checkpoint.map_or_else(|| journal(of, 0), |number| checkpoint(of, number))
 }
 
 /// Returns the key of a metadata object.
-pub(super) fn metadata(number: u64) -> String {
+pub(crate) fn metadata(number: u64) -> String {
     numbered(METADATA, number)
 }
 
 /// Returns the key of the second copy of a metadata object.
-pub(super) fn metadata_copy(number: u64) -> String {
+pub(crate) fn metadata_copy(number: u64) -> String {
     metadata(number) + ".copy"
 }
 
 /// Returns the key of a remote segment. `epoch` and `number` are specific to the writer, so no
 /// other broker writes this key.
-pub(super) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) -> String {
+pub(crate) fn segment(id: PartitionId, base: Offset, epoch: i32, number: u64) -> String {
     format!("{}/{base:020}-{epoch}-{number}", log(id))
 }
 
 /// The parts of a remote segment's key that follow the prefix of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentName {
-    pub(super) base: Offset,
-    pub(super) epoch: i32,
-    pub(super) number: u64,
+pub(crate) struct SegmentName {
+    pub(crate) base: Offset,
+    pub(crate) epoch: i32,
+    pub(crate) number: u64,
 }
 
 impl SegmentName {
     /// Parses a key. Returns `None` if it is not that of a remote segment.
-    pub(super) fn parse(key: &str) -> Option<Self> {
+    pub(crate) fn parse(key: &str) -> Option<Self> {
         let (base, rest) = key.rsplit('/').next()?.split_once('-')?;
         let (epoch, number) = rest.split_once('-')?;
         Some(Self {
@@ -176,21 +176,16 @@ pub(crate) struct SharedObjectId {
 }
 
 impl SharedObjectId {
-    pub(super) fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         numbered(hashed(SHARED, self.owner), self.number)
     }
 
     /// Parses a key. Returns `None` if it is not that of a shared object.
-    pub(super) fn parse(key: &str) -> Option<Self> {
+    pub(crate) fn parse(key: &str) -> Option<Self> {
         let (owner, number) = key.strip_prefix(SHARED)?.strip_prefix('/')?.split_once('/')?;
         let owner = Incarnation(owner.split_once('-')?.1.parse().ok()?);
         Some(Self { owner, number: number.parse().ok()? })
     }
-}
-
-/// Returns the key of a log state snapshot written by the leader of `epoch`.
-pub(super) fn log_state(id: PartitionId, epoch: i32, number: u64) -> String {
-    format!("{}/known-{epoch}-{number}", log(id))
 }
 
 /// Returns the epoch of the leader that wrote an object of a log.
@@ -199,7 +194,7 @@ pub(super) fn epoch_of(key: &str) -> Option<i32> {
 }
 
 /// Returns the key prefix of a log's objects.
-pub(super) fn log(id: PartitionId) -> String {
+pub(crate) fn log(id: PartitionId) -> String {
     format!("{}/{}", topic(id.topic_id), id.partition)
 }
 
@@ -210,17 +205,17 @@ pub(super) fn topic(id: TopicId) -> String {
 
 /// Returns the key of a metadata snapshot, which is named after the first object that it does not
 /// cover.
-pub(super) fn snapshot(number: u64) -> String {
+pub(crate) fn snapshot(number: u64) -> String {
     numbered(SNAPSHOTS, number)
 }
 
 /// Returns the key of a metadata bundle.
-pub(super) fn bundle(number: u64) -> String {
+pub(crate) fn bundle(number: u64) -> String {
     numbered(BUNDLES, number)
 }
 
 /// Returns a unique key for probing the bucket.
-pub(super) fn probe(nonce: u128) -> String {
+pub(crate) fn probe(nonce: u128) -> String {
     format!("{PROBES}/{nonce:032x}")
 }
 
@@ -230,27 +225,27 @@ pub(super) fn probe(nonce: u128) -> String {
 /// every checkpoint of a running broker. It has not if [`JournalListing::base_key`] still exists
 /// after the LIST, because a broker deletes its first object and its checkpoints in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct JournalListing {
+pub(crate) struct JournalListing {
     /// The newest checkpoint.
-    pub(super) checkpoint: Option<u64>,
+    pub(crate) checkpoint: Option<u64>,
     /// The first journal object number that was missing at the time of the LIST.
-    pub(super) end: u64,
+    pub(crate) end: u64,
 }
 
 impl JournalListing {
     /// Returns whether a checkpoint covers `number`. If so, the original object was deleted, and a
     /// seal at that number is invalid.
-    pub(super) fn is_checkpointed(&self, number: u64) -> bool {
+    pub(crate) fn is_checkpointed(&self, number: u64) -> bool {
         self.checkpoint > Some(number)
     }
 
     /// Returns the key of the object from which the listed journal is read.
-    pub(super) fn base_key(&self, of: Incarnation) -> String {
+    pub(crate) fn base_key(&self, of: Incarnation) -> String {
         base(of, self.checkpoint)
     }
 
     /// Parses the keys under an incarnation's prefix.
-    pub(super) fn parse(of: Incarnation, keys: &[String]) -> Self {
+    pub(crate) fn parse(of: Incarnation, keys: &[String]) -> Self {
         let checkpoint = checkpoint_numbers(of, keys).last().copied();
         // The objects that a checkpoint covers existed, but may have been deleted.
         let mut end = checkpoint.unwrap_or(0);

@@ -138,8 +138,6 @@ pub(crate) enum MembershipEvent {
     Ended(NodeId),
     /// The racks of the live brokers that have one.
     Racks(ChunkMap<NodeId, alloc::string::String>),
-    /// The live broker with the earliest release.
-    OldestBroker(Option<crate::metadata::OldestBroker>),
     /// These batches are in a journal object or a checkpoint, which replaces their earlier
     /// locations. A journal object may not be committed yet.
     BatchesLocated(super::batch_locations::BatchLocations),

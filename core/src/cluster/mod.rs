@@ -15,19 +15,20 @@
 //! | [`maintenance`] | the check and the repair of a bucket |
 //! | [`migration`] | migration of a data directory into and out of a bucket |
 
-pub(crate) mod backup;
+mod bad_reads;
 pub(crate) mod batch_locations;
 mod bucket;
 mod bucket_queue;
-mod chain;
+pub(crate) mod chain;
+mod confirmed_read;
 pub(crate) mod follower_protocol;
 pub mod fuzz;
-mod keys;
-mod logs;
+pub(crate) mod keys;
+pub(crate) mod logs;
 pub mod maintenance;
 mod membership;
 mod membership_event;
-mod metadata;
+pub(crate) mod metadata;
 pub mod migration;
 mod observer;
 pub(crate) mod peer_identity;
@@ -331,27 +332,4 @@ pub enum ClusterOutput {
     },
     /// Allocate a block of producer ids, and complete with [`ClusterInput::ProducerIds`].
     WantProducerIds,
-}
-
-// Names of earlier releases.
-renamed! {
-    Member => BrokerEndpoint,
-    Contact => BrokerRegistration,
-    Lag => BucketLag,
-    Placement => ClusterPlacement,
-    Lead => LeaderAssignment,
-    Observer => MetadataObserver,
-    Leader => PartitionLeader,
-}
-#[doc(hidden)]
-pub use self::{Incarnation as Life, LogChange as Change, UnknownOutcome as BucketSilent};
-
-#[deprecated]
-#[doc(hidden)]
-pub mod moving {
-    pub use crate::cluster::migration::{
-        BucketDownload as Departure, BucketDownloadError as DepartureError,
-        BucketUpload as Arrival, DownloadableLog as DepartingLog, UploadingLog as ArrivingLog,
-        founded_by, founding_key,
-    };
 }

@@ -6,6 +6,7 @@
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::Backoff;
+use super::bad_reads::{Agreement, BadReads, ReadDigest};
 use super::bucket::{BucketOp, BucketOutcome, BucketResult};
 use super::metadata::lookup;
 use crate::outstanding::OutstandingWork;
@@ -22,7 +23,7 @@ struct RetryEntry<P> {
     op: BucketOp,
     /// Whether the outcome of the PUT is unknown, so that the next attempt is a GET of the key.
     verify_by_get: bool,
-    had_bad_read: bool,
+    bad_reads: BadReads,
     backoff: Backoff,
 }
 
@@ -48,7 +49,7 @@ impl<P> RetryQueue<P> {
                 purpose,
                 op,
                 verify_by_get: false,
-                had_bad_read: false,
+                bad_reads: BadReads::default(),
                 backoff: Backoff::default(),
             },
         );
@@ -91,10 +92,17 @@ impl<P> RetryQueue<P> {
             {
                 BucketOutcome::Exists
             }
-            Ok(outcome) if !entry.had_bad_read && lookup::is_bad_read(&entry.op, &outcome) => {
-                entry.had_bad_read = true;
-                self.due.insert((now, number));
-                return None;
+            Ok(BucketOutcome::Bytes(bytes)) if lookup::is_bad_read(&entry.op, &bytes) => {
+                let at = match entry.bad_reads.add(ReadDigest::of(Some(&bytes))) {
+                    Agreement::Confirmed => None,
+                    Agreement::ReadAgain => Some(now),
+                    Agreement::Unstable => Some(entry.backoff.next(now)),
+                };
+                if let Some(at) = at {
+                    self.due.insert((at, number));
+                    return None;
+                }
+                BucketOutcome::Bytes(bytes)
             }
             Ok(outcome) if !is_put => outcome,
             Ok(BucketOutcome::Done | BucketOutcome::Bytes(_)) => BucketOutcome::Done,

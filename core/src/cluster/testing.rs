@@ -50,7 +50,7 @@ fn put(bucket: &mut InMemoryBucket, number: u64, entries: &[MetadataEntry]) {
     bucket.objects.insert(keys::metadata_copy(number), bytes);
 }
 
-/// Rewrites the first metadata object as release 1a65ad1 would have written it.
+/// Makes the metadata say that the bucket has format 2. Its other objects stay as they are.
 pub(crate) fn bootstrap_in_format_2(bucket: &mut InMemoryBucket) {
     let (_, content) = envelope::unpack(&bucket.objects[&keys::metadata(0)]).unwrap();
     let mut entries = entry::decode(&content).unwrap();
@@ -58,10 +58,23 @@ pub(crate) fn bootstrap_in_format_2(bucket: &mut InMemoryBucket) {
     put(bucket, 0, &entries);
 }
 
-/// Appends the metadata entry that switches to the newest format.
-pub(crate) fn switch_to_newest_format(bucket: &mut InMemoryBucket) {
-    let next = metadata_end(bucket);
-    put(bucket, next, &[MetadataEntry::Bootstrap { format: FORMAT }]);
+/// Writes the next journal object of the broker that joined last, as a running broker does.
+pub(crate) fn renew_lease_of_last_join(bucket: &mut InMemoryBucket, number: u64) {
+    let writer = Incarnation(metadata_end(bucket) - 1);
+    let header = ObjectHeader { kind: BucketObjectKind::Journal, writer, nonce: 0 };
+    let data = envelope::pack(header, Vec::new());
+    bucket.perform(BucketOp::Create { key: keys::journal(writer, number), data });
+}
+
+/// Returns the number of the last metadata object that sets the format, if a broker joins in it too.
+pub(crate) fn upgrading_join(bucket: &InMemoryBucket) -> Option<u64> {
+    let entries = |number| {
+        let (_, content) = envelope::unpack(&bucket.objects[&keys::metadata(number)]).unwrap();
+        entry::decode(&content).unwrap()
+    };
+    let upgrade = MetadataEntry::Bootstrap { format: FORMAT };
+    let number = (0..metadata_end(bucket)).rfind(|number| entries(*number).contains(&upgrade))?;
+    entries(number).iter().any(|it| matches!(it, MetadataEntry::Join { .. })).then_some(number)
 }
 
 /// Returns the seal that a failure detector writes under this number of any journal.

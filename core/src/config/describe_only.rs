@@ -80,7 +80,7 @@ impl BrokerConfig {
     /// Returns the actual values of some [`DESCRIBE_ONLY_CONFIGS`] properties. They take precedence over the
     /// configured values.
     #[must_use]
-    pub fn actual_describe_only_values(&self) -> [(&'static str, String); 5] {
+    pub(crate) fn actual_describe_only_values(&self) -> [(&'static str, String); 5] {
         let or = |given: &String, one: String| if given.is_empty() { one } else { given.clone() };
         let address = format!("PLAINTEXT://{}:{}", self.advertised_host, self.advertised_port);
         let listeners = match self.listen_address.as_str() {

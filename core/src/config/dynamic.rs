@@ -134,17 +134,13 @@ pub fn dynamic_without_effect() -> impl Iterator<Item = &'static str> {
 pub fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
         || name == CORDONED_LOG_DIRS
-        || is_dynamic_since_format_4(name)
+        || EXPIRATIONS.contains(&name)
+        || STATE_LIMITS.contains(&name)
         || DYNAMIC_WITHOUT_EFFECT.binary_search(&name).is_ok()
         || strip_listener_prefix(name).is_some_and(|unprefixed| {
             is_dynamic_per_listener(unprefixed)
                 || PER_MECHANISM_KEYS.iter().any(|known| has_key_suffix(unprefixed, known))
         })
-}
-
-/// Returns whether releases up to 0.2.0 ignore a dynamic value of a property.
-pub(crate) fn is_dynamic_since_format_4(name: &str) -> bool {
-    EXPIRATIONS.contains(&name) || STATE_LIMITS.contains(&name)
 }
 
 /// Returns whether DescribeConfigs reports a property as writable because it can be changed with a
@@ -177,6 +173,12 @@ fn has_key_suffix(name: &str, last: &str) -> bool {
 
 /// Validates the value of a property in [`DESCRIBE_ONLY_CONFIGS`] or of a property with a listener prefix.
 pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
+    // Kafka accepts 0 only in its static configuration.
+    if name == "log.cleaner.threads" && value.trim().parse() == Ok(0) {
+        return Err(alloc::format!(
+            "Invalid value {value} for configuration {name}: Value must be at least 1"
+        ));
+    }
     if STATE_LIMITS.contains(&name) && value.trim().parse::<core::num::NonZeroU64>().is_err() {
         return Err(alloc::format!(
             "Invalid value {value} for configuration {name}: Not a positive number"
@@ -186,9 +188,7 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
     let other = find_describe_only(name);
     if other.is_none() && general != name {
         // A property that exists both per listener and broker-wide.
-        return BrokerConfig::default()
-            .set_exact(general, value)
-            .map_err(|error| error.to_string());
+        return BrokerConfig::default().set(general, value).map_err(|error| error.to_string());
     }
     // The server would reject it later, and would block the listener after a restart.
     if other.is_some_and(|it| it.kind == ConfigDefType::Password)

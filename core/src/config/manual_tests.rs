@@ -7,7 +7,7 @@ use std::format;
 use std::path::Path;
 use std::string::{String, ToString};
 
-use verdict_manual_tables::{check, former_name, table};
+use verdict_manual_tables::{check, table};
 
 use super::{IGNORED, PROPERTIES, PropertyDef, SERVER_KEYS, UNIMPLEMENTED, is_server_key};
 use crate::metadata::{SUPPORTED_FEATURES, TOPIC_CONFIGS, UNIMPLEMENTED_TOPIC_CONFIGS};
@@ -31,8 +31,6 @@ fn broker_config_table(pending: bool) -> String {
         PROPERTIES.iter().filter(|property| UNIMPLEMENTED.contains(&property.name) == pending)
     {
         let PropertyDef { name, kind, default, doc, .. } = property;
-        let alias = super::ALIASES.iter().find(|(_, released)| released == name);
-        let name = alias.map_or(name, |(alias, _)| alias);
         let default = if default.is_empty() { "not set" } else { default };
         let (bounds, doc) = (bounds(property), doc.trim());
         let dynamic = if property.is_dynamic() { "yes" } else { "" };
@@ -100,12 +98,6 @@ fn manual_lists_every_feature() {
         .map(|it| [format!("`{}`", it.name), it.initial.to_string(), range(it.min, it.max)]);
     let headings = ["feature", "level of a new cluster", "advertised levels"];
     check("compatibility.md", "features", &table(headings, rows));
-}
-
-#[test]
-fn manual_lists_every_former_property() {
-    let names = super::ALIASES.map(|(current, former)| former_name(current, former));
-    check("compatibility.md", "former properties", &names.join(", "));
 }
 
 /// Appends all Rust source under a directory to `text`, except for the `config` module.

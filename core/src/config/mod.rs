@@ -9,13 +9,13 @@ mod authorizer;
 mod describe_only;
 mod dynamic;
 mod file;
-mod formerly_ignored;
 pub(crate) mod group_keys;
 mod ignored;
 mod internal;
 mod log_levels;
 #[cfg(test)]
 mod manual_tests;
+mod node_limits;
 mod per_address;
 mod placeholders;
 mod properties_macro;
@@ -41,14 +41,14 @@ pub use self::describe_only::{
 };
 pub(crate) use self::dynamic::{
     CORDONED_LOG_DIRS, check_names, check_value, find_describe_only, is_dynamic_per_listener,
-    is_dynamic_since_format_4, strip_listener_prefix,
+    strip_listener_prefix,
 };
 pub use self::dynamic::{DYNAMIC, dynamic_without_effect, is_dynamic};
 pub use self::file::{PropertyEntry, decode, entries, load, split};
-pub use self::formerly_ignored::ConfigAdjustment;
 pub use self::ignored::{IGNORED, is_ignored};
 pub(crate) use self::internal::is_internal;
 pub use self::log_levels::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER};
+pub use self::node_limits::NodeLimits;
 pub use self::per_address::ConnectionLimitOverrides;
 pub use self::placeholders::placeholder_pattern;
 pub use self::properties_macro::PropertyDef;
@@ -63,13 +63,8 @@ pub use self::value::{
     MigrationPolicy, Password, Ratio,
 };
 use crate::batch::ValidationLimits;
+use crate::codec::STRING_BYTES_MAX;
 use crate::wire::DecodeLimits;
-
-/// The documented name of a property, and the released name that DescribeConfigs reports.
-const ALIASES: [(&str, &str); 1] = [("verdict.direct.write.bytes", "verdict.place.bytes")];
-
-/// The only range with a gap.
-const GZIP_LEVEL_RULE: (&str, &str) = ("compression.gzip.level", "must be -1 or between 1 and 9");
 
 /// An invalid configuration. Every variant names the offending property.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -154,27 +149,21 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub const CACHE_DURABILITY: Durability = Durability::Os;
 
-    /// Enables the behaviour that `verdict serve` always has, and that no property controls. The
-    /// default lacks it, because released drivers rely on Kafka's order of syncs and responses.
+    /// Enables the behaviour of `verdict serve`: shared syncs, held requests, offloaded recompression, and
+    /// the protections unless their property is set. The default lacks it, because it asks more of a driver.
     ///
-    /// The driver must handle [`Output::Recompress`](crate::io::Output::Recompress).
+    /// The driver must handle [`Output::Recompress`](crate::io::Output::Recompress), and report each
+    /// connection with [`Input::ConnectionOpened`](crate::io::Input::ConnectionOpened) in the order in which
+    /// it accepted them.
     #[must_use]
-    pub fn with_server_behavior(self) -> Self {
+    pub fn with_server_defaults(mut self) -> Self {
+        self.verdict_protections_enable.get_or_insert(true);
         Self {
             offloads_recompression: true,
             shares_txn_syncs: true,
             holds_txn_requests: true,
             ..self
         }
-    }
-
-    /// Like [`Self::with_server_behavior`], but also enables the protections unless their property is set.
-    /// They are safe only if the driver sends [`Input::ConnectionOpened`](crate::io::Input::ConnectionOpened).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_server_defaults(mut self) -> Self {
-        self.verdict_protections_enable.get_or_insert(true);
-        self.with_server_behavior()
     }
 
     /// Returns how many producer ids this process skips before its first block.
@@ -191,25 +180,16 @@ impl BrokerConfig {
     }
 
     /// Sets one property. A Kafka property that the core does not use ([`is_ignored`]) is only
-    /// stored, so that DescribeConfigs can report it. If an earlier release ignored the property,
-    /// an invalid value is replaced and reported in [`Self::adjustments`].
+    /// stored, so that DescribeConfigs can report it.
     ///
     /// # Errors
     ///
     /// Fails if the property is unknown or the value is invalid. The configuration is then
     /// unchanged.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        self.set_exact(name, value).or_else(|error| self.set_nearest(name, value, error))
-    }
-
-    /// Like [`Self::set`], but never replaces a value.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the property is unknown or the value is invalid.
-    pub fn set_exact(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        // Files that `verdict-sim shrink` has saved can have this spelling.
         let canonical =
-            ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |pair| pair.1);
+            if name == "verdict.place.bytes" { "verdict.direct.write.bytes" } else { name };
         match self.set_field(canonical, value) {
             Some(Ok(())) => {
                 let known = PROPERTIES.iter().find(|property| property.name == canonical);
@@ -246,7 +226,6 @@ impl BrokerConfig {
                 warnings.push(ConfigWarning { name });
             }
         }
-        changed.adjust_formerly_ignored();
         changed.validate()?;
         *self = changed;
         Ok(warnings)
@@ -326,13 +305,34 @@ impl BrokerConfig {
                 "must be at least socket.request.max.bytes",
             ),
         ];
-        let gzip = (self.compression_gzip_level != 0, GZIP_LEVEL_RULE.0, GZIP_LEVEL_RULE.1);
         let violated = rules
             .into_iter()
-            .chain([gzip])
+            .chain(self.value_rules())
             .chain(self.group_rules())
             .filter(|(is_satisfied, ..)| !is_satisfied);
         violated.map(|(_, name, rule)| ConfigError::Contradiction { name, rule }).collect()
+    }
+
+    /// Returns the constraints on single properties that are no ranges, each with whether it is satisfied.
+    fn value_rules(&self) -> [(bool, &'static str, &'static str); 3] {
+        [
+            (
+                self.verdict_bucket_format.is_none_or(|format| format == 4),
+                "verdict.bucket.format",
+                "must be 4, the only format that brokers write; remove the property to let this broker \
+                 upgrade the bucket, which releases before 0.3.0 then cannot open",
+            ),
+            (
+                self.compression_gzip_level != 0,
+                "compression.gzip.level",
+                "must be -1 or between 1 and 9",
+            ),
+            (
+                self.broker_rack.as_ref().is_none_or(|rack| rack.len() <= STRING_BYTES_MAX),
+                "broker.rack",
+                "must be at most 32767 bytes long",
+            ),
+        ]
     }
 
     /// Returns the constraints on the defaults of share and streams groups, each with whether it is satisfied.
@@ -372,12 +372,6 @@ impl BrokerConfig {
         if ms < 0 { -1 } else { ms }
     }
 
-    /// Returns the maximum segment age in ms, regardless of the unit it was configured in.
-    #[must_use]
-    pub fn effective_log_roll_ms(&self) -> i64 {
-        self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
-    }
-
     /// Returns the maximum number of logs that are compacted at the same time.
     pub(crate) fn cleaner_threads(&self) -> usize {
         usize::try_from(self.log_cleaner_threads).unwrap_or(0).max(1)
@@ -390,7 +384,7 @@ impl BrokerConfig {
 
     /// Returns the retention time for the offsets of an inactive group, in ms.
     #[must_use]
-    pub fn offsets_retention_ms(&self) -> i64 {
+    pub(crate) fn offsets_retention_ms(&self) -> i64 {
         i64::from(self.offsets_retention_minutes) * 60_000
     }
 }
@@ -417,17 +411,3 @@ impl From<&BrokerConfig> for DecodeLimits {
         }
     }
 }
-
-// Names of earlier releases.
-renamed! {
-    Other => DescribeOnlyConfig,
-    Property => PropertyDef,
-    Entry => PropertyEntry,
-}
-#[doc(hidden)]
-pub use self::{
-    ConfigDefType as OtherKind, ConnectionLimitOverrides as PerAddress,
-    DESCRIBE_ONLY_CONFIGS as OTHERS, DescribeOnlyValues as GivenOthers, HostPort as Address,
-    SERVER_KEYS as OF_THE_SERVER, UNIMPLEMENTED as PENDING, is_server_key as is_of_the_server,
-    suggest_property as likeliest,
-};

@@ -38,7 +38,7 @@ impl PropertyDef {
 
     /// Returns whether the value is a list, which supports APPEND and SUBTRACT.
     #[must_use]
-    pub fn is_list(&self) -> bool {
+    pub(crate) fn is_list(&self) -> bool {
         self.kind.starts_with("list")
     }
 
@@ -101,8 +101,8 @@ macro_rules! properties {
             pub log_levels: super::LogLevels,
             /// Configured values of the properties that the core does not use.
             pub given_others: super::DescribeOnlyValues,
-            /// The invalid values that were replaced, for the driver to log.
-            pub adjustments: alloc::vec::Vec<super::ConfigAdjustment>,
+            /// The limits on memory that the driver has chosen.
+            pub limits: super::NodeLimits,
             $($(#[doc = $doc])+ pub $field: $type,)*
         }
 
@@ -126,7 +126,7 @@ macro_rules! properties {
                     advertised_listeners: String::new(),
                     log_levels: super::LogLevels::default(),
                     given_others: super::DescribeOnlyValues::new(),
-                    adjustments: alloc::vec::Vec::new(),
+                    limits: super::NodeLimits::default(),
                     $($field: $default,)*
                 }
             }

@@ -1,9 +1,5 @@
 //! The effective values of `broker.rack` and `replica.selector.class`.
 
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
-
 use super::BrokerConfig;
 use crate::codec::STRING_BYTES_MAX;
 
@@ -22,25 +18,19 @@ impl BrokerConfig {
         self.replica_selector_class.as_deref() != Some(LEADER_SELECTOR)
     }
 
-    /// Returns the name, the replacement value and the problem of each invalid property.
-    pub(super) fn invalid_rack_properties(&self) -> Vec<(&'static str, &'static str, String)> {
-        let mut invalid = Vec::new();
-        if self.broker_rack.as_ref().is_some_and(|rack| rack.len() > STRING_BYTES_MAX) {
-            let problem = format!("broker.rack: the value is longer than {STRING_BYTES_MAX} bytes");
-            invalid.push(("broker.rack", "", problem));
-        }
-        if let Some(class) = self.replica_selector_class.as_deref()
-            && ![LEADER_SELECTOR, RACK_AWARE_SELECTOR].contains(&class)
-        {
-            let problem = format!("replica.selector.class: the class {class} is not supported");
-            invalid.push(("replica.selector.class", RACK_AWARE_SELECTOR, problem));
-        }
-        invalid
+    /// Returns `replica.selector.class` if it names a Java class of the operator. The broker then selects
+    /// replicas by rack.
+    #[must_use]
+    pub fn custom_replica_selector(&self) -> Option<&str> {
+        let class = self.replica_selector_class.as_deref();
+        class.filter(|class| ![LEADER_SELECTOR, RACK_AWARE_SELECTOR].contains(class))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::format;
+
     use super::*;
 
     fn configured(text: &str) -> BrokerConfig {
@@ -50,24 +40,23 @@ mod tests {
     }
 
     #[test]
-    fn empty_or_oversized_rack_counts_as_not_set() {
+    fn empty_rack_counts_as_not_set() {
         assert_eq!(configured("broker.rack=eu-1a ").rack(), Some("eu-1a"));
         assert_eq!(configured("broker.rack=").rack(), None);
-        let config = configured(&format!("broker.rack={}", "x".repeat(40_000)));
-        assert_eq!((config.rack(), config.adjustments.len()), (None, 1));
     }
 
     #[test]
     fn only_the_leader_selector_disables_rack_aware_selection() {
-        for (class, by_rack, warnings) in [
-            ("", true, 0),
-            (RACK_AWARE_SELECTOR, true, 0),
-            (LEADER_SELECTOR, false, 0),
-            ("com.example.Selector", true, 1),
+        for (class, by_rack, is_custom) in [
+            ("", true, false),
+            (RACK_AWARE_SELECTOR, true, false),
+            (LEADER_SELECTOR, false, false),
+            ("com.example.Selector", true, true),
         ] {
             let config = configured(&format!("replica.selector.class={class}"));
-            let found = (config.selects_replica_by_rack(), config.adjustments.len());
-            assert_eq!(found, (by_rack, warnings), "{class}");
+            let found =
+                (config.selects_replica_by_rack(), config.custom_replica_selector().is_some());
+            assert_eq!(found, (by_rack, is_custom), "{class}");
         }
     }
 }

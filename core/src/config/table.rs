@@ -137,8 +137,8 @@ properties! {
     /// Interval between checks for logs to compact, in ms. A clustered broker uses at least a sixth
     /// of `verdict.lease.ms`, and at most ten times the lease.
     log_cleaner_backoff_ms: i64 = 15000, "15000", "log.cleaner.backoff.ms", [0, MAX];
-    /// Maximum number of logs that are compacted at the same time, each on its own thread.
-    log_cleaner_threads: i32 = 1, "1", "log.cleaner.threads", [1, MAX];
+    /// Maximum number of logs that are compacted at the same time, each on its own thread. 0 counts as 1.
+    log_cleaner_threads: i32 = 1, "1", "log.cleaner.threads", [0, MAX];
     /// Memory for keys during compaction, in bytes, divided evenly among `log.cleaner.threads`. Keys
     /// that do not fit are handled in the next pass.
     log_cleaner_dedupe_buffer_size: i64 =
@@ -474,7 +474,7 @@ properties! {
     /// Minimum size of a batch that bypasses the journal, in bytes. Such a batch is written only to
     /// its segment, and the journal stores a reference to it. With -1, the minimum is 8192. The
     /// property has an effect only on a standalone broker with `verdict.durability=os`.
-    verdict_place_bytes: i64 = -1, "-1", "verdict.place.bytes", [-1, MAX];
+    verdict_direct_write_bytes: i64 = -1, "-1", "verdict.direct.write.bytes", [-1, MAX];
     /// Whether small requests take priority over checkpoints and over Produce requests of 64 KiB or
     /// more. With `false`, large batches get more throughput, but small requests wait longer.
     verdict_small_first: bool = true, "true", "verdict.small.first", [MIN, MAX];
@@ -510,10 +510,8 @@ properties! {
     /// Time that a clustered broker may go without writing to the bucket before other brokers take
     /// over its partitions, in ms. Each broker publishes its value, so the values may differ.
     verdict_lease_ms: u64 = 6000, "6000", "verdict.lease.ms", [100, 3600000];
-    /// Format of the bucket. If not set, a new bucket gets the newest format and an existing one
-    /// keeps its own. Release 0.1.1 can open format 2, and releases up to 0.2.0 format 3. An older
-    /// bucket is upgraded once all running brokers support this format. An upgrade cannot be undone.
-    verdict_bucket_format: Option<i16> = None, "", "verdict.bucket.format", [2, 4];
+    /// Format of the bucket. Brokers write only format 4, so there is no need to set it.
+    verdict_bucket_format: Option<i16> = None, "", "verdict.bucket.format", [MIN, MAX];
     /// Minimum interval between two PUTs to a broker's journal in the bucket, in ms. Writes that
     /// arrive in between are batched into one object. An object of 1 MiB or more, or one that renews
     /// the lease, does not wait.

@@ -166,7 +166,6 @@ fn finer_time_unit_takes_precedence() {
     assert_eq!(config.effective_log_retention_ms(), 120_000);
     config.set("log.retention.ms", "-1").unwrap();
     assert_eq!(config.effective_log_retention_ms(), -1);
-    assert_eq!(config.effective_log_roll_ms(), 168 * 3_600_000);
 }
 
 proptest::proptest! {
@@ -179,18 +178,50 @@ proptest::proptest! {
 }
 
 #[test]
-fn alias_sets_the_same_property_as_its_released_name() {
-    for (alias, released) in ALIASES {
-        let [mut by_alias, mut by_released] = [(); 2].map(|()| BrokerConfig::default());
-        by_alias.set(alias, "4096").unwrap();
-        by_released.set(released, "4096").unwrap();
-        assert_eq!(by_alias, by_released);
-        assert_eq!(by_alias.get(released).as_deref(), Some("4096"));
+fn spelling_of_saved_files_sets_the_minimum_size_of_a_direct_write() {
+    let mut config = BrokerConfig::default();
+    config.set("verdict.place.bytes", "4096").unwrap();
+    assert_eq!(config.get("verdict.direct.write.bytes").as_deref(), Some("4096"));
+}
+
+#[test]
+fn value_that_kafka_rejects_is_an_error_that_names_its_property() {
+    let long_rack = "x".repeat(40_000);
+    for (name, value) in [
+        ("group.share.max.size", "5000"),
+        ("group.share.max.size", "many"),
+        ("group.share.session.timeout.ms", "10000"),
+        ("group.streams.num.standby.replicas", "3"),
+        ("delegation.token.max.lifetime.ms", "0"),
+        ("compression.gzip.level", "0"),
+        ("share.coordinator.state.topic.num.partitions", "-3"),
+        ("broker.rack", &long_rack),
+    ] {
+        let error = BrokerConfig::default().apply_properties(&std::format!("{name}={value}"));
+        assert!(std::format!("{}", error.unwrap_err()).contains(name), "{name}");
     }
 }
 
 #[test]
-fn released_server_behavior_leaves_the_protections_off() {
-    assert!(!BrokerConfig::default().with_server_behavior().has_protections());
+fn cleaner_has_one_thread_if_none_is_configured() {
+    let mut config = BrokerConfig::default();
+    config.apply_properties("log.cleaner.threads=0").unwrap();
+    assert_eq!(config.cleaner_threads(), 1);
+}
+
+#[test]
+fn only_the_server_defaults_enable_the_protections() {
+    assert!(!BrokerConfig::default().has_protections());
     assert!(BrokerConfig::default().with_server_defaults().has_protections());
+}
+
+#[test]
+fn older_bucket_format_is_an_error_that_says_to_remove_the_property() {
+    let apply = |format| {
+        BrokerConfig::default().apply_properties(&std::format!("verdict.bucket.format={format}"))
+    };
+    assert_eq!(apply(4), Ok([].into()));
+    for format in [2, 3] {
+        assert!(std::format!("{}", apply(format).unwrap_err()).contains("remove the property"));
+    }
 }

@@ -95,7 +95,13 @@ impl GroupCoordinator {
 
     /// Writes pending transactional offsets (TxnOffsetCommit), after the transaction was verified.
     /// Responds with [`GroupReply::Commit`] once they are persisted.
-    pub fn commit_txn(&mut self, now: Now, to: RequestId, commit: &OffsetCommit, txn: TxnOffsets) {
+    pub(crate) fn commit_txn(
+        &mut self,
+        now: Now,
+        to: RequestId,
+        commit: &OffsetCommit,
+        txn: TxnOffsets,
+    ) {
         let checked = self.txn_coordinator_for(&commit.group).and_then(|partition| {
             self.check_commit(partition, commit, true).map_err(|error| {
                 mark_zombie(&error);
@@ -117,7 +123,7 @@ impl GroupCoordinator {
     /// # Errors
     /// Fails if the group id is empty, or if its partition is loading or is not served by this
     /// node.
-    pub fn txn_coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
+    pub(crate) fn txn_coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
         let partition = self.coordinator_for(group)?;
         if group.is_empty() {
             return Err(GroupError::InvalidGroupId);

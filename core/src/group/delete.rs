@@ -17,7 +17,7 @@ impl GroupCoordinator {
     /// Deletes a group and its offsets. The group is Dead while the deletion is in flight. Responds
     /// with [`GroupReply::Deleted`]. Fails with NON_EMPTY_GROUP if the group has members or pending
     /// transactional offsets, and with COORDINATOR_LOAD_IN_PROGRESS while it has an append in flight.
-    pub fn delete_group(&mut self, now: Now, to: RequestId, group: &GroupId) {
+    pub(crate) fn delete_group(&mut self, now: Now, to: RequestId, group: &GroupId) {
         match self.check_delete(group) {
             Ok((partition, entries)) => {
                 let purpose = AppendPurpose::Delete { to, group: group.clone() };

@@ -27,13 +27,14 @@ use crate::time::Now;
 use crate::types::TopicPartition;
 
 impl GroupCoordinator {
-    /// Writes tombstones for expired offsets and for empty groups that have no offsets left. Must
-    /// be called every `offsets.retention.check.interval.ms`.
-    pub fn expire_offsets(&mut self, now: Now) {
+    /// Performs a whole expiry at once.
+    #[cfg(test)]
+    pub(crate) fn expire_offsets(&mut self, now: Now) {
         self.expire_some_offsets(now, &GroupCursor::first(), usize::MAX);
     }
 
-    /// Like [`Self::expire_offsets`], but leaves the work beyond one step to later ticks.
+    /// Writes tombstones for expired offsets and for empty groups that have no offsets left, and leaves the
+    /// work beyond one step to later ticks. Must be called every `offsets.retention.check.interval.ms`.
     pub(crate) fn begin_offset_expiry(&mut self, now: Now) {
         self.cleanup.expiry.get_or_insert_with(GroupCursor::first);
         self.continue_cleanup(now);

@@ -413,7 +413,7 @@ impl GroupCoordinator {
     /// # Errors
     /// Fails if a record cannot be decoded as its type. The partition is then not served, so that
     /// an unreadable offset is never reported as absent.
-    pub fn load_batch(
+    pub(crate) fn load_batch(
         &mut self,
         partition: i32,
         header: &BatchHeader,
@@ -466,7 +466,7 @@ impl GroupCoordinator {
     ///
     /// # Errors
     /// Fails if that partition is loading or is not served by this node.
-    pub fn coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
+    pub(crate) fn coordinator_for(&self, group: &str) -> Result<i32, GroupError> {
         let partition = self.partition_of(group);
         match self.shards.get(&partition) {
             Some(ShardState::Active(_)) => Ok(partition),
@@ -487,18 +487,24 @@ impl GroupCoordinator {
 
     /// Records that a topic was created or that its partition count changed, at offset `at` of the
     /// metadata log.
-    pub fn topic_changed(&mut self, name: &TopicName, id: TopicId, partitions: i32, at: Offset) {
+    pub(crate) fn topic_changed(
+        &mut self,
+        name: &TopicName,
+        id: TopicId,
+        partitions: i32,
+        at: Offset,
+    ) {
         self.finish_deleted_topic(name);
         self.topics.put(name, id, partitions, u64::try_from(at).unwrap_or(0));
     }
 
     /// Records that a topic was deleted, at offset `at` of the metadata log.
-    pub fn topic_gone(&mut self, id: TopicId, at: Offset) {
+    pub(crate) fn topic_gone(&mut self, id: TopicId, at: Offset) {
         self.topics.remove(id, u64::try_from(at).unwrap_or(0));
     }
 
     /// Replaces the configuration overrides of a group. Running timers keep their deadlines.
-    pub fn settings_changed(&mut self, group: &GroupId, overrides: GroupConfigOverrides) {
+    pub(crate) fn settings_changed(&mut self, group: &GroupId, overrides: GroupConfigOverrides) {
         self.set_overrides(GroupKind::Consumer, group, overrides);
     }
 
@@ -525,7 +531,7 @@ impl GroupCoordinator {
 
     /// Sets the minimum interval between target assignments, for consumer groups that do not
     /// override it.
-    pub const fn set_assignment_interval(&mut self, ms: i32) {
+    pub(crate) const fn set_assignment_interval(&mut self, ms: i32) {
         self.config.consumer.assignment_interval_ms = ms;
     }
 
@@ -759,15 +765,3 @@ impl GroupCoordinator {
         self.effects.push_back(GroupEffect::Reply { to, reply });
     }
 }
-
-// Names of earlier releases.
-renamed! {
-    ConsumerBeat => ConsumerHeartbeatReply,
-    OwnSettings => GroupConfigOverrides,
-    SeenGroup => GroupView,
-    Protocol => JoinProtocol,
-    SeenMember => MemberView,
-    Synced => SyncReply,
-}
-#[doc(hidden)]
-pub use self::{FetchedPartition as Fetched, PartitionsByTopicId as Partitions};

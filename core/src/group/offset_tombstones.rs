@@ -86,7 +86,7 @@ impl GroupCoordinator {
     /// Removes the committed and pending offsets of deleted partitions from every group on this
     /// node. No request waits for the write. If it fails the offsets remain, but their topic id
     /// prevents them from being served for a recreated topic with the same name.
-    pub fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
+    pub(crate) fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
         if self.cleanup.deleted_at.replace(now.at) != Some(now.at) {
             self.cleanup.items_left = self.cleanup.step_items;
         }

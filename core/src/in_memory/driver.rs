@@ -121,7 +121,7 @@ impl InMemoryDriver {
     }
 
     /// Takes the outcome of a request, if it has completed.
-    pub fn take_outcome(&mut self, id: RequestId) -> Option<RequestOutcome> {
+    pub(crate) fn take_outcome(&mut self, id: RequestId) -> Option<RequestOutcome> {
         self.outcomes.remove(&id)
     }
 

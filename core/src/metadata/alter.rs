@@ -64,7 +64,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Returns the first validation error, in Kafka's order.
-    pub fn plan_alter_topic(
+    pub(crate) fn plan_alter_topic(
         &self,
         name: &str,
         ops: &[AlterConfigOp],
@@ -78,7 +78,7 @@ impl MetadataImage {
             apply(&mut after, op, list)?;
         }
         validate_topic_configs(&after)?;
-        self.check_new_values(&topic?.configs, &after)?;
+        topic?;
         Ok(config_records(RESOURCE_TYPE_TOPIC, name, &after, ops.iter().map(|op| &*op.name)))
     }
 
@@ -87,7 +87,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// See [`MetadataImage::plan_alter_topic`].
-    pub fn plan_replace_topic(
+    pub(crate) fn plan_replace_topic(
         &self,
         name: &str,
         values: &[(String, String)],
@@ -95,7 +95,6 @@ impl MetadataImage {
         let mut after: ConfigMap = to_config_map(values);
         validate_topic_configs(&after)?;
         let topic = self.topic(name).ok_or(MetadataError::UnknownTopic)?;
-        self.check_new_values(&topic.configs, &after)?;
         // A tool that knows only Kafka's configs must not end the protection by omitting it.
         if let Some(value) = topic.configs.get(DELETION_PROTECTION.name) {
             after.entry(DELETION_PROTECTION.name.into()).or_insert_with(|| value.clone());
@@ -109,7 +108,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Fails if APPEND or SUBTRACT targets a config that is not a list.
-    pub fn plan_alter_broker(
+    pub(crate) fn plan_alter_broker(
         &self,
         resource: &str,
         ops: &[AlterConfigOp],
@@ -127,7 +126,7 @@ impl MetadataImage {
     /// Plans the replacement of all of this broker's dynamic configs, or of the cluster-wide
     /// defaults if `resource` is "".
     #[must_use]
-    pub fn plan_replace_broker(
+    pub(crate) fn plan_replace_broker(
         &self,
         resource: &str,
         values: &[(String, String)],
@@ -136,11 +135,6 @@ impl MetadataImage {
         let touched =
             self.dynamic_configs_for(resource).keys().chain(after.keys()).map(|name| &**name);
         (config_records(RESOURCE_TYPE_BROKER, resource, &after, touched), after)
-    }
-
-    fn check_new_values(&self, before: &ConfigMap, after: &ConfigMap) -> Result<(), MetadataError> {
-        let mut new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
-        new.try_for_each(|(name, value)| self.check_all_brokers_apply(name, value))
     }
 
     fn dynamic_configs_for(&self, resource: &str) -> &ConfigMap {
@@ -152,7 +146,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Returns the first validation error, in Kafka's order.
-    pub fn plan_partitions(
+    pub(crate) fn plan_partitions(
         &self,
         request: &NewPartitions,
         left: &mut usize,

@@ -27,7 +27,7 @@ impl MetadataImage {
     /// Returns the records for this start, which must be appended in one batch before serving
     /// requests. On the first start they begin with the features, as in every metadata log,
     /// followed by the cluster id.
-    pub fn plan_boot(&mut self) -> Vec<Bytes> {
+    pub(crate) fn plan_boot(&mut self) -> Vec<Bytes> {
         let mut records = self.bootstrap_records();
         let incarnation = self.ids.next_id().0;
         // Backups use this id to distinguish a new directory from a lost one with its cluster id.
@@ -56,7 +56,7 @@ impl MetadataImage {
     }
 
     /// Returns the bootstrap records of a new cluster: the feature levels and the cluster id.
-    pub fn plan_bootstrap(&mut self) -> Vec<Bytes> {
+    pub(crate) fn plan_bootstrap(&mut self) -> Vec<Bytes> {
         self.bootstrap_records().iter().map(|record| self.encode(record)).collect()
     }
 

@@ -103,7 +103,7 @@ impl MetadataImage {
     /// Plans the topics of one CreateTopics request and returns one result for each, in order. The
     /// name of a planned topic is reserved until its records are persisted ([`MetadataImage::replay`]) or
     /// [`MetadataImage::creation_failed`] releases it.
-    pub fn plan_create_all(
+    pub(crate) fn plan_create_all(
         &mut self,
         specs: &[TopicSpec],
         validate_only: bool,
@@ -144,7 +144,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Returns the first validation error, in Kafka's order.
-    pub fn plan_create(
+    pub(crate) fn plan_create(
         &mut self,
         spec: &TopicSpec,
         validate_only: bool,
@@ -179,7 +179,6 @@ impl MetadataImage {
             return Err(MetadataError::NameCollision(other));
         }
         let configs = check_configs(&spec.configs)?;
-        configs.iter().try_for_each(|(name, value)| self.check_all_brokers_apply(name, value))?;
         let partitions = self.check_counts(spec)?;
         let assigned: ChunkMap<_, _> =
             spec.assignments.iter().map(|(index, nodes)| (*index, nodes[0])).collect();
@@ -202,7 +201,7 @@ impl MetadataImage {
 
     /// Plans the local creation of a topic that already exists in the cluster metadata. Returns
     /// `None` if it exists locally or is being created.
-    pub fn plan_placed(
+    pub(crate) fn plan_placed(
         &mut self,
         name: &TopicName,
         id: TopicId,
@@ -223,14 +222,14 @@ impl MetadataImage {
     }
 
     /// Releases the name of a planned topic whose records could not be written.
-    pub fn creation_failed(&mut self, name: &TopicName) {
+    pub(crate) fn creation_failed(&mut self, name: &TopicName) {
         crate::mark!(MetaCreationFailed);
         self.creating.remove(name);
     }
 
     /// Returns whether a topic's creation is planned but not yet persisted.
     #[must_use]
-    pub fn is_being_created(&self, name: &str) -> bool {
+    pub(crate) fn is_being_created(&self, name: &str) -> bool {
         self.creating.contains_key(name)
     }
 
@@ -366,7 +365,7 @@ impl MetadataImage {
     /// Returns the spec of `__transaction_state`, with the configs that Kafka uses
     /// (`docs/protocol.md` §9.2).
     #[must_use]
-    pub fn transaction_state_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
+    pub(crate) fn transaction_state_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
         let segment_bytes = alloc::format!("{}", segment_bytes.max(SEGMENT_BYTES_MIN));
         internal_topic(
             TRANSACTION_STATE_TOPIC,
@@ -383,7 +382,7 @@ impl MetadataImage {
 
     /// Returns the spec of `__consumer_offsets`, with the configs that Kafka uses.
     #[must_use]
-    pub fn consumer_offsets_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
+    pub(crate) fn consumer_offsets_spec(&self, partitions: i32, segment_bytes: i32) -> TopicSpec {
         let segment_bytes = alloc::format!("{}", segment_bytes.max(SEGMENT_BYTES_MIN));
         internal_topic(
             CONSUMER_OFFSETS_TOPIC,

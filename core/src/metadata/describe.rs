@@ -154,7 +154,7 @@ impl MetadataImage {
     }
 
     /// Describes all configs of a topic.
-    pub fn describe_topic<'a>(
+    pub(crate) fn describe_topic<'a>(
         &'a self,
         topic: &'a TopicImage,
     ) -> impl Iterator<Item = DescribedConfig> + 'a {
@@ -163,7 +163,7 @@ impl MetadataImage {
 
     /// Describes all configs of a topic that has the overrides `own`. An internal config is
     /// included only if it is set.
-    pub fn describe_topic_with<'a>(
+    pub(crate) fn describe_topic_with<'a>(
         &'a self,
         own: &'a alloc::collections::BTreeMap<Arc<str>, Arc<str>>,
     ) -> impl Iterator<Item = DescribedConfig> + 'a {
@@ -237,7 +237,7 @@ impl MetadataImage {
     }
 
     /// Describes the dynamic cluster-wide defaults.
-    pub fn describe_cluster_defaults(&self) -> impl Iterator<Item = DescribedConfig> + '_ {
+    pub(crate) fn describe_cluster_defaults(&self) -> impl Iterator<Item = DescribedConfig> + '_ {
         let configured = |property: &'static PropertyDef| {
             let value = self.broker_value(ConfigSource::DynamicDefaultBroker, property.name)?;
             let configured = ConfigSynonym {
@@ -261,7 +261,7 @@ impl MetadataImage {
 
     /// Returns the dynamic configs of this broker in the order in which to apply them, lowest
     /// precedence first.
-    pub fn dynamic_configs(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn dynamic_configs(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self.cluster_configs.iter().chain(&self.broker_configs);
         let all = all.filter(|_| !self.ignores_dynamic_configs);
         all.map(|(name, value)| (&**name, &**value))

@@ -28,7 +28,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Fails if a config is unknown or its value is outside the range that the broker allows.
-    pub fn plan_alter_group(
+    pub(crate) fn plan_alter_group(
         &self,
         broker: &BrokerConfig,
         group: &str,
@@ -47,7 +47,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// See [`MetadataImage::plan_alter_group`].
-    pub fn plan_replace_group(
+    pub(crate) fn plan_replace_group(
         &self,
         broker: &BrokerConfig,
         group: &str,
@@ -61,13 +61,17 @@ impl MetadataImage {
     }
 
     /// Returns the groups that have config overrides.
-    pub fn groups_with_configs(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub(crate) fn groups_with_configs(&self) -> impl Iterator<Item = &Arc<str>> {
         self.group_configs.keys()
     }
 
     /// Returns a group's overrides, clamped to the broker's current bounds.
     #[must_use]
-    pub fn group_overrides(&self, broker: &BrokerConfig, group: &str) -> GroupConfigOverrides {
+    pub(crate) fn group_overrides(
+        &self,
+        broker: &BrokerConfig,
+        group: &str,
+    ) -> GroupConfigOverrides {
         self.membership_overrides(broker, group, "consumer")
     }
 

@@ -39,7 +39,7 @@ impl MetadataImage {
 
     /// Describes the prefixed configs of this broker. If `cluster_defaults_only` is true, describes
     /// only the dynamic cluster-wide defaults.
-    pub fn describe_unlisted(
+    pub(crate) fn describe_unlisted(
         &self,
         cluster_defaults_only: bool,
     ) -> impl Iterator<Item = ListenerConfigEntry<'_>> {

@@ -27,7 +27,6 @@ mod group_configs;
 pub mod import;
 mod listener_configs;
 mod live_records;
-mod older_brokers;
 pub(crate) mod protection;
 pub mod records;
 mod recreated_topics;
@@ -66,7 +65,6 @@ pub use self::listener_configs::ListenerConfigEntry;
 pub(crate) use self::live_records::{
     LiveRecords, LogRecord, may_concern_secret, removal_of_secret, starts_snapshot,
 };
-pub(crate) use self::older_brokers::OldestBroker;
 use self::records::MetadataRecord;
 use self::recreated_topics::RecreatedTopics;
 pub(crate) use self::replication::{DefaultReplicationFactors, changes_leader_rack};
@@ -84,7 +82,7 @@ use crate::quota::ClientQuotas;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// The number of producer ids in one block.
-pub const PRODUCER_ID_BLOCK: i64 = 1_000;
+pub(crate) const PRODUCER_ID_BLOCK: i64 = 1_000;
 /// Kafka's `ConfigResource.Type.TOPIC`.
 const RESOURCE_TYPE_TOPIC: i8 = 2;
 /// Kafka's `ConfigResource.Type.BROKER`.
@@ -262,8 +260,6 @@ pub struct MetadataImage {
     /// Those of the source from which the data was moved.
     inherited_retention: RetentionDefaults,
     pub(crate) retention_pause: RetentionPause,
-    /// `None` on a standalone node.
-    pub(crate) oldest_broker: Option<OldestBroker>,
 }
 
 /// Sets or removes a config of a resource. A resource with no configs left is removed from the map.
@@ -317,7 +313,6 @@ impl MetadataImage {
             configured_retention: RetentionDefaults::new(),
             inherited_retention: RetentionDefaults::new(),
             retention_pause: RetentionPause::None,
-            oldest_broker: None,
             recreated_topics: RecreatedTopics::new(),
         }
     }
@@ -368,7 +363,7 @@ impl MetadataImage {
     }
 
     /// Sets the node ids of the cluster that this node belongs to.
-    pub fn set_nodes(&mut self, nodes: BTreeSet<i32>) {
+    pub(crate) fn set_nodes(&mut self, nodes: BTreeSet<i32>) {
         self.nodes = Some(nodes);
     }
 
@@ -382,7 +377,7 @@ impl MetadataImage {
 
     /// Stops applying dynamic broker configs. They are still reported, so that an operator can
     /// delete them.
-    pub const fn ignore_dynamic_configs(&mut self) {
+    pub(crate) const fn ignore_dynamic_configs(&mut self) {
         self.ignores_dynamic_configs = true;
     }
 
@@ -510,7 +505,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Fails if the producer ids are exhausted.
-    pub fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetadataError> {
+    pub(crate) fn plan_producer_ids(&mut self) -> Result<Vec<Bytes>, MetadataError> {
         let unused = self.next_producer_id.max(self.next_planned_producer_id);
         let first = unused.saturating_add(core::mem::take(&mut self.skipped_producer_ids));
         let next =
@@ -524,7 +519,7 @@ impl MetadataImage {
     }
 
     /// Returns the record that adds an ACL.
-    pub fn plan_acl(&mut self, acl: Acl) -> Bytes {
+    pub(crate) fn plan_acl(&mut self, acl: Acl) -> Bytes {
         AccessRecord::Acl { id: self.ids.next_id().0, acl }.encode()
     }
 
@@ -543,7 +538,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Fails if the topic does not exist, is already being deleted, or is internal.
-    pub fn plan_delete(&mut self, name: &str) -> Result<Vec<Bytes>, MetadataError> {
+    pub(crate) fn plan_delete(&mut self, name: &str) -> Result<Vec<Bytes>, MetadataError> {
         let topic = self.topics.get(name).ok_or(MetadataError::UnknownTopic)?;
         let id = topic.id;
         if topic.name.is_internal() {
@@ -559,7 +554,7 @@ impl MetadataImage {
     ///
     /// # Errors
     /// Fails if the topic does not exist, is already being deleted, or is internal.
-    pub fn plan_delete_by_id(&mut self, id: TopicId) -> Result<Vec<Bytes>, MetadataError> {
+    pub(crate) fn plan_delete_by_id(&mut self, id: TopicId) -> Result<Vec<Bytes>, MetadataError> {
         let name = self.by_id.get(&id).cloned().ok_or(MetadataError::UnknownTopicId)?;
         self.plan_delete(name.as_str()).map_err(|error| match error {
             MetadataError::UnknownTopic => MetadataError::UnknownTopicId,
@@ -568,20 +563,20 @@ impl MetadataImage {
     }
 
     /// Cancels a planned topic deletion whose record could not be written.
-    pub fn deletion_failed(&mut self, id: TopicId) {
+    pub(crate) fn deletion_failed(&mut self, id: TopicId) {
         crate::mark!(MetaDeletionFailed);
         self.deleting.remove(&id);
     }
 
     /// Returns whether a topic's deletion is planned but not yet persisted.
     #[must_use]
-    pub fn is_being_deleted(&self, id: TopicId) -> bool {
+    pub(crate) fn is_being_deleted(&self, id: TopicId) -> bool {
         self.deleting.contains(&id)
     }
 
     /// Cancels the plan for a record that could not be written. Returns true if the record was a
     /// producer id block, which leaves a gap in the ids.
-    pub fn append_failed(&mut self, record: &[u8]) -> bool {
+    pub(crate) fn append_failed(&mut self, record: &[u8]) -> bool {
         match MetadataRecord::decode(record) {
             Ok(MetadataRecord::Topic { name, .. }) => self.creation_failed(&name),
             Ok(MetadataRecord::RemoveTopic { id }) => self.deletion_failed(id),
@@ -621,7 +616,7 @@ impl MetadataImage {
 
     /// Returns the number of topics.
     #[must_use]
-    pub fn topic_count(&self) -> usize {
+    pub(crate) fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
@@ -633,7 +628,7 @@ impl MetadataImage {
 
     /// Looks up a topic by id.
     #[must_use]
-    pub fn topic_by_id(&self, id: TopicId) -> Option<&TopicImage> {
+    pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&TopicImage> {
         self.by_id.get(&id).and_then(|name| self.topics.get(name))
     }
 
@@ -652,7 +647,7 @@ impl MetadataImage {
 
     /// Returns the record that sets a feature level.
     #[must_use]
-    pub fn plan_feature(&self, name: &str, level: i16) -> Bytes {
+    pub(crate) fn plan_feature(&self, name: &str, level: i16) -> Bytes {
         MetadataRecord::FeatureLevel { name: Arc::from(name), level }.encode()
     }
 

@@ -132,7 +132,7 @@ impl MetadataRecord {
     /// Encodes the record in the version that Apache Kafka uses at the given `metadata.version`. An
     /// older Kafka fails to start on a record version that it does not know.
     #[must_use]
-    pub fn encode_at(&self, metadata_version: i16) -> Bytes {
+    pub(crate) fn encode_at(&self, metadata_version: i16) -> Bytes {
         match self {
             Self::Access(record) => return record.encode(),
             Self::Quota(record) => return record.encode(),

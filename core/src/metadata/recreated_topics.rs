@@ -71,7 +71,7 @@ fn deletion(name: &TopicName, id: TopicId) -> [MetadataRecord; 2] {
 impl MetadataImage {
     /// Returns whether the topic reuses the name of a deleted topic.
     #[must_use]
-    pub fn is_successor(&self, id: TopicId) -> bool {
+    pub(crate) fn is_successor(&self, id: TopicId) -> bool {
         self.recreated_topics.recreated.contains_key(&id)
     }
 }

@@ -104,7 +104,7 @@ impl RetentionDefaults {
         }
         let mut config = BrokerConfig::default();
         for (name, (line, value)) in values {
-            config.set_exact(&name, &value).map_err(|error| FileError::Line { line, error })?;
+            config.set(&name, &value).map_err(|error| FileError::Line { line, error })?;
         }
         config.validate().map_err(|error: ConfigError| FileError::Whole(error))?;
         Ok(Self::of(&config))

@@ -194,7 +194,7 @@ const fn const_bytes_eq(one: &[u8], other: &[u8]) -> bool {
 impl TopicConfigDef {
     /// Returns whether the value is a list, which supports APPEND and SUBTRACT.
     #[must_use]
-    pub const fn is_list(&self) -> bool {
+    pub(crate) const fn is_list(&self) -> bool {
         matches!(self.kind, Words(_) | Throttle)
     }
 

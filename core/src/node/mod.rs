@@ -66,18 +66,13 @@ impl Node {
         Self { broker: ApiBroker::clustered(config, clients), cluster: None }
     }
 
-    /// Creates a clustered node that stores its logs in a bucket shared with the other brokers. After
-    /// a crash, the next node with its id waits for its lease to expire.
+    /// Creates a clustered node that stores its logs in a bucket shared with the other brokers.
+    ///
+    /// `locks` names the exclusive locks that the driver holds until it has dropped the node. After a
+    /// crash, a node that holds one of its predecessor's locks replaces it at once, and any other waits
+    /// for the lease. No two locks may therefore have the same name, even on different hosts.
     #[must_use]
-    pub fn in_bucket(config: BrokerConfig) -> Self {
-        Self::in_bucket_with_locks(config, Vec::new())
-    }
-
-    /// Like [`Node::in_bucket`], for a driver that holds exclusive locks until it has dropped the
-    /// node. A node that holds one of its predecessor's locks replaces it at once, so no two locks
-    /// may have the same name, even on different hosts.
-    #[must_use]
-    pub fn in_bucket_with_locks(config: BrokerConfig, locks: Vec<String>) -> Self {
+    pub fn in_bucket(config: BrokerConfig, locks: Vec<String>) -> Self {
         let clients = ApiState::new(&config);
         let mut broker = ApiBroker::in_bucket(config, clients);
         let cluster = Some(alloc::boxed::Box::new(ClusterRuntime::new(&mut broker, locks)));
@@ -141,32 +136,6 @@ impl Node {
     /// If the node has already loaded its state.
     pub fn declare_topics(&mut self, topics: crate::metadata::DeclaredTopics) {
         self.broker.declare_topics(topics);
-    }
-
-    /// Keeps fewer entries of the offset and time indexes in memory once they take this much. There is
-    /// no limit by default.
-    pub const fn set_index_limit(&mut self, bytes: u64) {
-        self.broker.store.set_index_limit(bytes);
-    }
-
-    /// Logs a warning when a dynamic config allows larger batches than the driver keeps in memory.
-    #[doc(hidden)]
-    pub const fn set_request_limit(&mut self, bytes: u64) {
-        self.broker.request_bytes_max = bytes;
-    }
-
-    /// Makes each step of a sweep visit at most this many items, so that a simulation with little
-    /// state handles requests between the steps.
-    #[doc(hidden)]
-    pub fn set_step_items(&mut self, items: core::num::NonZeroUsize) {
-        self.broker.step_items_max = items.get();
-        self.broker.txn.set_step_items(items.get());
-        self.broker.group.set_step_items(items.get());
-    }
-
-    /// Rejects new state of one kind once it takes this much memory. There is no limit by default.
-    pub const fn set_state_limit(&mut self, kind: StateKind, bytes: u64) {
-        self.broker.set_state_limit(kind, bytes);
     }
 
     /// Drops an input that would otherwise pass as an internal request, which is not authorized.
@@ -639,15 +608,3 @@ impl<'a> NodeView<'a> {
         }
     }
 }
-
-// Names of earlier releases.
-renamed! {
-    HeldPartition => BlockedPartition,
-    Figures => BrokerMetrics,
-    GroupFigures => GroupMetrics,
-    Survey => MetricsScan,
-    PartitionFigures => PartitionMetrics,
-    TopicFigures => TopicMetrics,
-}
-#[doc(hidden)]
-pub use self::NodeView as View;

@@ -30,7 +30,7 @@ const ADDRESS: &str = "ip";
 
 impl QuotaEntity {
     /// Returns the component with the given entity type, or `None` if the type is unknown.
-    pub fn part_mut(&mut self, kind: &str) -> Option<&mut Option<QuotaEntityName>> {
+    pub(crate) fn part_mut(&mut self, kind: &str) -> Option<&mut Option<QuotaEntityName>> {
         match kind {
             USER => Some(&mut self.user),
             CLIENT_ID => Some(&mut self.client_id),

@@ -53,13 +53,13 @@ impl QuotaKey {
 
     /// Returns whether the quota applies to IP addresses rather than users and client ids.
     #[must_use]
-    pub const fn applies_to_addresses(self) -> bool {
+    pub(crate) const fn applies_to_addresses(self) -> bool {
         matches!(self, Self::ConnectionCreationRate)
     }
 
     /// Returns the maximum value of an integer quota, or `None` if the quota may be fractional.
     #[must_use]
-    pub const fn integer_max(self) -> Option<f64> {
+    pub(crate) const fn integer_max(self) -> Option<f64> {
         match self {
             Self::ProducerByteRate | Self::ConsumerByteRate => Some(i64::MAX as f64),
             Self::ConnectionCreationRate => Some(i32::MAX as f64),
@@ -157,16 +157,6 @@ impl ClientQuotas {
         })
     }
 }
-
-// Names of earlier releases.
-renamed! {
-    Entity => QuotaEntity,
-    Payer => QuotaEntityKey,
-    Meters => QuotaMeters,
-    Window => QuotaWindow,
-}
-#[doc(hidden)]
-pub use self::{ClientQuotas as Quotas, QuotaEntityName as Name, QuotaLimit as Limit};
 
 #[cfg(test)]
 mod tests {

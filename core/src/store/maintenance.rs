@@ -56,21 +56,12 @@ pub fn check(
 }
 
 /// Plans the repair of a data directory, and carries it out if `apply` is set. An interrupted repair
-/// can be run again.
+/// can be run again. `now_ms` is the wall-clock time, which keeps the producers whose records have old
+/// timestamps.
 ///
 /// # Errors
 /// Fails if the directory cannot be read or written.
 pub fn repair(
-    files: &mut PerformFileOp<'_>,
-    apply: bool,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<RepairReport, MaintenanceError> {
-    repair_at(files, apply, offline::NO_TIME, progress)
-}
-
-/// Like [`repair`]. With the wall-clock time, it keeps the producers whose records have old timestamps.
-#[doc(hidden)]
-pub fn repair_at(
     files: &mut PerformFileOp<'_>,
     apply: bool,
     now_ms: i64,
@@ -96,13 +87,7 @@ pub fn read_metadata(
 ///
 /// # Errors
 /// Fails if the directory cannot be read or written, or if it needs a repair.
-pub fn recover(files: &mut PerformFileOp<'_>) -> Result<(), MaintenanceError> {
-    recover_at(files, offline::NO_TIME)
-}
-
-/// Like [`recover`]. With the wall-clock time, it keeps the producers whose records have old timestamps.
-#[doc(hidden)]
-pub fn recover_at(files: &mut PerformFileOp<'_>, now_ms: i64) -> Result<(), MaintenanceError> {
+pub fn recover(files: &mut PerformFileOp<'_>, now_ms: i64) -> Result<(), MaintenanceError> {
     offline::recover(files, FORMAT, now_ms)
 }
 

@@ -11,12 +11,3 @@ pub use verdict_store::{
     ReadRequest, RecoveredLog, SegmentRange, StorageError, Store, StoreConfig, StoreEvent,
     StorePressure, TurnId, export, fuzz, import, recovered, summary_of,
 };
-
-// Names of earlier releases.
-renamed! {
-    Cleanable => CleanableRange,
-    Batches => ReadBatches,
-    Wanted => ReadRequest,
-    Place => SegmentRange,
-    Load => StorePressure,
-}

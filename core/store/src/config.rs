@@ -41,7 +41,7 @@ pub struct StoreConfig {
     /// Minimum batch size for a direct write: the batch is written to its segment first, and the
     /// journal stores only a reference. `u64::MAX` disables direct writes, and so does
     /// [`Durability::Fsync`].
-    pub place_bytes_min: u64,
+    pub direct_write_bytes_min: u64,
     /// Minimum size of a zero-copy read, which returns a file region instead of bytes. Also the
     /// spacing of the recorded batch boundaries at which such a region can begin. `u64::MAX`
     /// disables zero-copy reads.
@@ -61,7 +61,7 @@ impl Default for StoreConfig {
             scan_chunk_bytes: 1 << 20,
             write_behind_bytes: 256 << 10,
             sync_files_max: 2_048,
-            place_bytes_min: u64::MAX,
+            direct_write_bytes_min: u64::MAX,
             unread_bytes_min: u64::MAX,
         }
     }

@@ -16,7 +16,7 @@ use crate::io::{FileError, FileOp, FileOutcome, FilePath, FileResult};
 use crate::mark;
 use crate::outbox::{StoreOutbox, WriteFailure};
 
-/// The released path of this module, which `--log` accepts.
+/// The logger `verdict_core` covers the store too.
 const LOG_TARGET: &str = "verdict_core::store::journal_growth";
 
 /// The size of a journal file for each log that a checkpoint covers.

@@ -59,7 +59,6 @@ mod backpressure;
 mod checkpoint;
 pub mod clean;
 mod cleaning;
-mod compat;
 mod config;
 pub mod damage;
 mod disk_full;
@@ -200,7 +199,7 @@ impl Store {
     pub fn new(config: StoreConfig) -> Self {
         let direct_bytes_min = match config.durability {
             Durability::Fsync => u64::MAX,
-            Durability::Os => config.place_bytes_min,
+            Durability::Os => config.direct_write_bytes_min,
         };
         Self::with_direct_writes(config, direct_bytes_min)
     }

@@ -36,7 +36,7 @@ impl ClusteredDriver {
             ..BrokerConfig::default().with_server_defaults()
         };
         let mut driver = Self {
-            node: Node::in_bucket(config),
+            node: Node::in_bucket(config, Vec::new()),
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             files: InMemoryFiles::default(),
             bucket: InMemoryBucket::default(),

@@ -7,10 +7,6 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, BytesMut};
 
-#[deprecated]
-#[doc(hidden)]
-pub use self::RecordDecodeError as RecordFault;
-
 /// An error decoding a persisted record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RecordDecodeError {

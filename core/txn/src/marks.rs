@@ -24,13 +24,12 @@ pub fn hit(mark: Mark) {
 }
 
 macro_rules! marks {
-    ($($(#[doc = $doc:literal])+ $name:ident = $text:literal $(| $former:literal)? $(=> $note:literal)?,)*) => {
+    ($($(#[doc = $doc:literal])+ $name:ident = $text:literal $(| $former:literal)?,)*) => {
         /// Every mark of the core. The discriminant is the index into [`Mark::ALL`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
-        pub enum Mark { $($(#[doc = $doc])+ $(#[deprecated = $note])? $name,)* }
+        pub enum Mark { $($(#[doc = $doc])+ $name,)* }
 
-        #[allow(deprecated, reason = "a deprecated mark keeps its name and its index")]
         impl Mark {
             /// All marks, in discriminant order.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
@@ -47,7 +46,7 @@ macro_rules! marks {
                 match self { $(Self::$name => concat!($($doc),+).trim_ascii(),)* }
             }
 
-            /// Returns the name that an earlier release used, if it differs. It is still accepted.
+            /// Returns the other name that saved files can have for this mark.
             #[must_use]
             pub const fn former_name(self) -> Option<&'static str> {
                 match self {
@@ -444,7 +443,7 @@ marks! {
     VerifyUnanswered = "cluster.verify.no_response" | "cluster.verify.unanswered",
     /// A leader rejected a marker from a fenced coordinator.
     MarkerFencedByCoordinatorEpoch = "cluster.markers.coordinator_fenced",
-    /// A running broker saw the upgrade of the bucket format.
+    /// A broker upgraded the format of the bucket as it joined.
     BucketFormatUpgraded = "cluster.format.upgraded",
     /// A broker began to write a snapshot of the cluster metadata.
     BucketSnapshotWritten = "cluster.snapshot.written",
@@ -658,8 +657,8 @@ marks! {
     DownloadReused = "cluster.download.reused",
     /// A cordoned broker handed over all its partitions.
     MemberDrained = "cluster.member.drained",
-    /// No code path has this mark.
-    ConnectionVerifiedByRetry = "api.stale.verified_by_retry" => "the broker requests no such retry",
+    /// No code path has this mark. It keeps its name and its index, because saved files can have them.
+    ConnectionVerifiedByRetry = "api.stale.verified_by_retry",
     /// The batches of a Produce request were added to a turn that was waiting for the disk.
     TurnsMerged = "node.turns_merged",
     /// Batches were written to the disk that had waited in memory for the next PUT.

@@ -94,13 +94,6 @@ impl SenderConnections {
         self.newest(key).is_some_and(|newest| newest > connection)
     }
 
-    /// Records that the sender has used a connection, without checking it.
-    #[deprecated = "use `admit`, and ignore its result"]
-    pub fn record(&mut self, sender: &impl Hash, connection: u64) {
-        // A superseded connection changes nothing.
-        let _ = self.admit(sender, connection);
-    }
-
     /// Returns the hash of a sender, for a caller that checks it again later.
     #[doc(hidden)]
     #[must_use]

@@ -7,10 +7,6 @@ use core::fmt;
 #[cfg(feature = "protocol")]
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
-#[deprecated]
-#[doc(hidden)]
-pub use self::{IsolationLevel as Isolation, TxnDecision as Decision, TxnMarker as Marker};
-
 /// The top 16 bits of the ids of internal requests and their connection. A driver does not reach
 /// them, whether it counts up from 0 or down from the maximum.
 #[doc(hidden)]

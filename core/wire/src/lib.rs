@@ -25,7 +25,6 @@ extern crate std;
 mod api_versions;
 mod apis;
 pub mod client;
-mod compat;
 mod decode;
 mod delete_groups;
 mod encode;
@@ -86,19 +85,3 @@ pub use self::schema::{
     schemas_of,
 };
 pub use self::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
-
-// Names of earlier releases.
-#[deprecated = "renamed to `DecodeLimits`"]
-#[doc(hidden)]
-pub type Limits = DecodeLimits;
-#[deprecated = "renamed to `DecodedRequest`"]
-#[doc(hidden)]
-pub type Decoded = DecodedRequest;
-#[doc(hidden)]
-pub use self::SchemaError as ShapeFault;
-
-#[deprecated]
-#[doc(hidden)]
-pub mod hostile {
-    pub use crate::malformed::{KnownResources as Known, RequestFuzzer as Hostile};
-}

@@ -22,7 +22,7 @@ impl DecodeLimits {
     /// Kafka's default of `socket.request.max.bytes`.
     pub const MAX_REQUEST_BYTES: u32 = 104_857_600;
     /// The default of [`Self::max_elements`].
-    pub const MAX_ELEMENTS: usize = 1 << 20;
+    pub(crate) const MAX_ELEMENTS: usize = 1 << 20;
 
     /// Returns the highest version of an API that is enabled under these limits.
     #[must_use]

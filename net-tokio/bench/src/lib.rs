@@ -8,6 +8,8 @@
 //! The brokers alternate within each round, so that noise on the machine affects both equally. The
 //! table reports medians over the rounds. The first round of each workload is a warm-up and is not
 //! counted.
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
 #![expect(
     clippy::disallowed_methods,
@@ -26,7 +28,6 @@ mod open_transaction;
 mod paced;
 mod scaling;
 
-mod compat;
 mod produce;
 mod produce_template;
 mod reader;

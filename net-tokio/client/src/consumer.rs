@@ -234,11 +234,6 @@ impl ClusterReader {
         self.versions.get(&(api as i16)).copied()
     }
 
-    /// Records the address of a broker.
-    pub fn add_broker(&mut self, id: i32, address: String) {
-        self.router.addresses.insert(id, address);
-    }
-
     /// Returns the address to which [`Self::connection`] connects.
     #[must_use]
     pub fn address(&self, broker: Option<i32>) -> &str {

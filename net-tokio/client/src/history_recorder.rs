@@ -68,7 +68,8 @@ impl HistoryRecorder {
     /// The violations that were found.
     pub fn judge(&self) -> Result<HistorySummary, Vec<Violation>> {
         let shared = self.shared();
-        let violations = oracles::check_history(&shared.history);
+        let violations = oracles::assess_history(&shared.history).violations;
+        let violations: Vec<_> = violations.into_iter().map(Violation::brief).collect();
         if violations.is_empty() { Ok(summary(&shared.history)) } else { Err(violations) }
     }
 

@@ -4,13 +4,14 @@
 //! It is used by the torture, benchmark and migration commands, between brokers, and in tests. It
 //! encodes record batches itself ([`batch`]) and decodes them with the oracles' parser, so that its
 //! checks are independent of the core's implementation.
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
 #[doc(hidden)]
 pub mod assignments;
 pub mod batch;
 pub mod client_properties;
 mod cluster_client;
-mod compat;
 mod connect;
 #[cfg(not(madsim))]
 pub mod consumer;

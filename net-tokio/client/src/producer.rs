@@ -205,7 +205,7 @@ impl Producer {
     /// Writes several batches to a partition with pipelined requests, as real clients do. After a
     /// disconnect or a retriable error, the unacknowledged batches are resent in order. Returns the
     /// offsets of the acknowledged batches, and the error of the first batch that failed.
-    pub async fn send_pipelined(
+    pub(crate) async fn send_pipelined(
         &mut self,
         topic: &str,
         partition: i32,

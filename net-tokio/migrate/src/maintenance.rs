@@ -64,10 +64,10 @@ pub fn repair(
 ) -> Result<RepairReport, MaintenanceFailure> {
     match storage {
         DataLocation::Directory(root) => {
-            with_files(root, |files| maintenance::repair_at(files, apply, wall_ms(), progress))
+            with_files(root, |files| maintenance::repair(files, apply, wall_ms(), progress))
         }
         DataLocation::Bucket(url) => Ok(with_bucket(url, |bucket| {
-            bucket_maintenance::repair_at(bucket, apply, wall_ms(), progress)
+            bucket_maintenance::repair(bucket, apply, wall_ms(), progress)
         })?),
     }
 }
@@ -117,7 +117,7 @@ fn with_bucket<T>(
     if crate::bucket::local_path(url).is_some_and(|path| !path.is_dir()) {
         return Err(bucket_maintenance::MaintenanceError::Bucket(format!(
             "bucket {} is not a directory",
-            verdict_server::cluster::without_password(url)
+            verdict_server::cluster::BucketAddress::name_of(url)
         )));
     }
     let bucket = RetryingBucket::open(url, BucketRole::Cluster)

@@ -1,5 +1,6 @@
 """Controls the installed service through systemd or, if systemd is not running, by interpreting the unit file."""
 
+import atexit
 import os
 import re
 import shlex
@@ -47,10 +48,12 @@ class SimulatedSystemd:
         self.process: subprocess.Popen[bytes] | None = None
         self.count = 0
         self.status = ""
-        # An abstract socket address, so that any user can send to it.
-        self.name = f"verdict-trial-{os.getpid()}"
+        self.path = Path(f"/run/verdict-trial-{os.getpid()}")
         self.systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.systemd.bind(f"\0{self.name}")
+        self.systemd.bind(str(self.path))
+        atexit.register(self.path.unlink)
+        # The broker runs as another user.
+        self.path.chmod(0o666)
         self.systemd.settimeout(60)
 
     def restart(self) -> None:
@@ -64,7 +67,7 @@ class SimulatedSystemd:
             extra_groups=[],
             cwd=unit["WorkingDirectory"],
             umask=int(unit["UMask"], 8),
-            env={"NOTIFY_SOCKET": f"@{self.name}"},
+            env={"NOTIFY_SOCKET": str(self.path)},
         )
         self.status = self.expect_notification("READY=1")
         self.count += 1

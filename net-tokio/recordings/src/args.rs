@@ -4,10 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::str::FromStr;
 
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::args::*;
-
 /// A human-readable description of an invalid step.
 pub type StepError = String;
 

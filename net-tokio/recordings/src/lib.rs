@@ -12,9 +12,10 @@
 //! * Responses are compared as text, so the file shows exactly what is compared.
 //!
 //! `docs/recordings.md` describes the file format.
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
 pub mod args;
-mod compat;
 pub mod format;
 pub mod names;
 pub mod peer;
@@ -24,6 +25,3 @@ pub mod steps;
 
 pub use self::format::Recording;
 pub use self::run::run;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::root::*;

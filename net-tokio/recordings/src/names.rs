@@ -11,9 +11,6 @@ use kacrab_protocol::KafkaString;
 use verdict_core::types::TopicId;
 
 use crate::args::StepError;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::names::*;
 
 /// The smallest literal producer id that a recording may use. Kafka does not get this far, and Verdict's
 /// random ids are almost never one of the few that a recording has.
@@ -92,7 +89,7 @@ impl SymbolTable {
 
     /// Converts a Unix timestamp to a time relative to the start of the run, in milliseconds.
     #[must_use]
-    pub const fn since_start_ms(&self, time_ms: i64) -> i64 {
+    pub(crate) const fn since_start_ms(&self, time_ms: i64) -> i64 {
         time_ms.saturating_sub(self.start_ms)
     }
 
@@ -175,7 +172,7 @@ impl SymbolTable {
     }
 
     /// Records the id of a topic.
-    pub fn learn_topic(&mut self, name: &str, id: TopicId) {
+    pub(crate) fn learn_topic(&mut self, name: &str, id: TopicId) {
         self.topic_ids.insert(name.to_owned(), id);
     }
 

@@ -19,9 +19,6 @@ use kacrab_protocol::KafkaString;
 use thiserror::Error;
 use verdict_core::wire::{Request, Response};
 
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::run::*;
 use crate::format::{ActionStep, Recording, RecordingLine, RequestStep};
 use crate::names::SymbolTable;
 use crate::peer::{Peer, PeerOutcome, RestartKind, SnapshotDamage};

@@ -24,7 +24,6 @@
 #![cfg_attr(madsim, expect(unused, reason = "a simulated broker has no metrics and no database"))]
 
 pub mod cluster;
-mod compat;
 pub mod config;
 mod dispatch;
 pub(crate) mod error;

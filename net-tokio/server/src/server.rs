@@ -51,7 +51,7 @@ use crate::shutdown::{AcceptLoopAction, AcceptLoopState, handover_timeout};
 use crate::storage::FileSystem;
 
 /// The time that requests in flight have to complete after shutdown begins.
-pub const STOP_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const STOP_GRACE: Duration = Duration::from_secs(2);
 
 /// The environment in which a server runs.
 pub struct Env {
@@ -191,7 +191,7 @@ fn log_start(settings: &ServerConfig, local_addresses: &[SocketAddr]) {
 /// Returns the command-line option that names the broker's bucket or data directory.
 fn storage_option(settings: &ServerConfig) -> String {
     match settings.bucket() {
-        Some(bucket) => format!("--bucket {}", crate::cluster::without_password(bucket)),
+        Some(bucket) => format!("--bucket {}", crate::cluster::BucketAddress::name_of(bucket)),
         None => format!("--data {}", settings.broker.log_dir),
     }
 }
@@ -500,12 +500,12 @@ fn new_node(
 ) -> Result<Node, ServeError> {
     let topics = settings.asked.declared_topics();
     let topics = topics.map_err(|error| ServeError::Unusable(error.to_string()))?;
-    let config = config.with_server_defaults();
+    let mut config = config.with_server_defaults();
+    config.limits = settings.node_limits(locks.is_some());
     let mut node = match locks {
-        Some(locks) => Node::in_bucket_with_locks(config, locks.names.clone()),
+        Some(locks) => Node::in_bucket(config, locks.names.clone()),
         None => Node::new(config),
     };
-    settings.limit_state(&mut node, locks.is_some());
     node.declare_topics(topics);
     Ok(node)
 }

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, ValueEnum};
+use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use verdict_core::printable::escape;
 use verdict_migrate::backup::{BackupError, BackupFailure, BackupInfo, BackupStore, DataLocation};
 
-use super::progress_bar::{ByteSize, ProgressBar};
+use super::progress_bar::with_progress;
 use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE};
 
 /// The format of a report on stdout.
@@ -61,9 +62,9 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     let Options { target, data, bucket, full, keep, allow_other_cluster, output } = args;
     let source = location(data, bucket).expect("clap requires --data or --bucket");
     let store = BackupStore::new(target).allow_other_cluster(allow_other_cluster);
-    let report = ProgressBar::show("backup", |progress| store.create(&source, full, progress))?;
+    let report = with_progress("backup", |progress| store.create(&source, full, progress))?;
     let mut text =
-        format!("{}, {} uploaded\n", summary(&report.backup), ByteSize(report.uploaded_bytes));
+        format!("{}, {} uploaded\n", summary(&report.backup), HumanBytes(report.uploaded_bytes));
     text.extend(report.warnings.iter().map(|it| format!("warning: {}\n", escape(it))));
     let mut json = to_json(&report.backup);
     json["uploaded_bytes"] = report.uploaded_bytes.into();
@@ -108,7 +109,7 @@ pub(super) fn summary(backup: &BackupInfo) -> String {
     format!(
         "backup {number} of a {kind} at {}: {partitions} partitions, {}",
         start_time(backup),
-        ByteSize(bytes)
+        HumanBytes(bytes)
     )
 }
 

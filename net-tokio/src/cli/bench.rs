@@ -42,7 +42,7 @@ pub(super) struct Options {
     core: bool,
     /// Start and benchmark a local cluster of N brokers. The workloads are commits, idle, records
     /// and handover
-    #[arg(long, alias = "members", value_name = "N")]
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = value_parser!(u16).range(BROKER_COUNT_RANGE))]
     #[arg(conflicts_with_all = ["bootstrap", "command_config", "pid", "rounds"])]
     brokers: Option<u16>,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Args;
+use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use verdict_core::damage::{CheckReport, Damage, Impact};
 use verdict_core::printable::escape;
@@ -13,7 +14,7 @@ use verdict_migrate::backup::DataLocation;
 use verdict_migrate::maintenance::{self, MaintenanceFailure};
 
 use super::backup::{ReportFormat, location};
-use super::progress_bar::{ByteSize, ProgressBar};
+use super::progress_bar::with_progress;
 use super::{CliError, EXIT_DAMAGE, EXIT_DATA_DIR};
 
 /// The storage to check or repair.
@@ -43,7 +44,7 @@ pub(super) fn command_option(storage: &DataLocation) -> String {
     match storage {
         DataLocation::Directory(dir) => format!("--data {}", escape(&dir.to_string_lossy())),
         DataLocation::Bucket(url) => {
-            format!("--bucket {}", verdict_server::cluster::without_password(url))
+            format!("--bucket {}", verdict_server::cluster::BucketAddress::name_of(url))
         }
     }
 }
@@ -60,13 +61,13 @@ pub(super) struct Options {
 pub(super) fn run(Options { storage, output }: Options) -> Result<(), CliError> {
     let storage = storage.location();
     let CheckReport { damage, partitions, verified_bytes, bucket_format, rescue_advice, .. } =
-        ProgressBar::show("check", |progress| maintenance::check(&storage, progress))?;
+        with_progress("check", |progress| maintenance::check(&storage, progress))?;
     // A crash can leave an incomplete last write, so that alone is not damage.
     let count = damage.iter().filter(|it| it.impact != Impact::Discarded).count();
     let mut text = String::new();
     write_list(&mut text, "found, with what a broker would do (nothing was changed)", &damage);
     text.extend(bucket_format.map(|format| format!("bucket format: {format}\n")));
-    let size = ByteSize(verified_bytes);
+    let size = HumanBytes(verified_bytes);
     let outcome = if count == 0 { "no damage" } else { "damaged" };
     writeln!(text, "verified {partitions} partitions, {size}: {outcome}")
         .expect("writing to a string cannot fail");

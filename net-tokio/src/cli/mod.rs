@@ -243,7 +243,7 @@ mod tests {
             "serve --control h:1 --data d",
             "serve --control h:1 --bucket b",
             "serve --until-stdin-closes --durability os",
-            "torture --bootstrap h:1 --faults crash",
+            "torture --bootstrap h:1 --faults kill-broker",
         ] {
             let parsed = Cli::try_parse_from(format!("verdict {line}").split(' '));
             let kind = parsed.err().map(|error| error.kind());

@@ -8,7 +8,7 @@ use verdict_migrate::maintenance;
 
 use super::backup::ReportFormat;
 use super::check::{StorageOptions, command_option, damage_json, offsets_json, write_list};
-use super::progress_bar::ProgressBar;
+use super::progress_bar::with_progress;
 use super::{CliError, EXIT_DAMAGE};
 
 #[derive(Debug, Args)]
@@ -38,7 +38,7 @@ pub(super) fn run(options: Options) -> Result<(), CliError> {
         return Ok(());
     }
     let report =
-        ProgressBar::show("repair", |progress| maintenance::repair(&storage, apply, progress))?;
+        with_progress("repair", |progress| maintenance::repair(&storage, apply, progress))?;
     output.print(&to_text(&report, apply, &command_option(&storage)), &to_json(&report, apply));
     if report.unrepairable.is_empty() {
         return Ok(());

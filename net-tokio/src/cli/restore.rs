@@ -9,7 +9,7 @@ use serde_json::json;
 use verdict_migrate::backup::{BackupError, BackupStore};
 
 use super::backup::{ReportFormat, location, summary, to_json};
-use super::progress_bar::ProgressBar;
+use super::progress_bar::with_progress;
 use super::{CliError, EXIT_FAILURE};
 
 const BUCKET_NOTICE: &str = "if this bucket replaces another, run `verdict retire` on that one";
@@ -54,11 +54,9 @@ pub(super) fn run(args: Options) -> Result<(), CliError> {
     let (verb, backup) = match location(data, bucket) {
         Some(destination) => (
             "restored",
-            ProgressBar::show("restore", |progress| store.restore(number, &destination, progress))?,
+            with_progress("restore", |progress| store.restore(number, &destination, progress))?,
         ),
-        None => {
-            ("verified", ProgressBar::show("verify", |progress| store.verify(number, progress))?)
-        }
+        None => ("verified", with_progress("verify", |progress| store.verify(number, progress))?),
     };
     output.print(&format!("{verb} {}\n", summary(&backup)), &to_json(&backup));
     for notice in notices {

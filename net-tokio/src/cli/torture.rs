@@ -23,7 +23,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(..=65_533))]
     producers: u16,
     /// Maximum uptime of the broker between kills, in ms
-    #[arg(long, alias = "life-ms", value_name = "MS", default_value_t = 600)]
+    #[arg(long, value_name = "MS", default_value_t = 600)]
     uptime_ms: u64,
     /// Set a broker property. Can be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE", conflicts_with = "bootstrap")]
@@ -34,7 +34,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "HOST:PORT", group = "external")]
     bootstrap: Option<String>,
     /// Start a local cluster of N brokers that share a bucket, instead of a standalone broker
-    #[arg(long, alias = "members", value_name = "N", conflicts_with = "bootstrap")]
+    #[arg(long, value_name = "N", conflicts_with = "bootstrap")]
     #[arg(value_parser = value_parser!(u16).range(BROKER_COUNT_RANGE))]
     brokers: Option<u16>,
     /// Bucket for --brokers. Data is written under a new trial-* prefix and is not deleted
@@ -45,7 +45,6 @@ pub(super) struct Options {
     /// bucket]
     #[arg(
         long,
-        alias = "deaths",
         value_name = "KINDS",
         requires = "brokers",
         conflicts_with = "bootstrap",

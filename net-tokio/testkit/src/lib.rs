@@ -2,7 +2,6 @@
 //! [`control`] API that the language kits use, and [`rehearse`], which runs a program once per fault
 //! point and applies the [`exactly_once_check`].
 
-mod compat;
 pub mod control;
 mod counterexample;
 pub mod exactly_once_check;

@@ -338,32 +338,20 @@ fn options_follow_the_subcommand_except_the_log_level() {
 fn systemd_is_notified_of_readiness_and_shutdown() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("notify");
-    #[cfg_attr(not(target_os = "linux"), expect(unused_mut, reason = "only Linux adds a socket"))]
-    let mut sockets = vec![(UnixDatagram::bind(&file).expect("a socket"), file.into_os_string())];
-    #[cfg(target_os = "linux")]
-    {
-        use std::os::linux::net::SocketAddrExt;
-        use std::os::unix::net::SocketAddr;
-        let name = format!("verdict-test-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).expect("a name");
-        sockets
-            .push((UnixDatagram::bind_addr(&address).expect("bound"), format!("@{name}").into()));
-    }
-    for (systemd, name) in sockets {
-        systemd.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        let notification = || {
-            let mut notification = [0; 200];
-            let length = systemd.recv(&mut notification).expect("news");
-            String::from_utf8_lossy(&notification[..length]).into_owned()
-        };
-        let mut command = verdict(&["--listen", "127.0.0.1:0", "--ephemeral"]);
-        let mut broker = spawn_broker(command.env("NOTIFY_SOCKET", name));
-        let address = broker.line.split_whitespace().nth(3).expect("an address");
-        assert_eq!(notification(), format!("READY=1\nSTATUS=Serving clients on {address}"));
-        signal(&broker, "TERM");
-        assert!(notification().starts_with("STOPPING=1\n"));
-        assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
-    }
+    let systemd = UnixDatagram::bind(&file).expect("a socket");
+    systemd.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let notification = || {
+        let mut notification = [0; 200];
+        let length = systemd.recv(&mut notification).expect("news");
+        String::from_utf8_lossy(&notification[..length]).into_owned()
+    };
+    let mut command = verdict(&["--listen", "127.0.0.1:0", "--ephemeral"]);
+    let mut broker = spawn_broker(command.env("NOTIFY_SOCKET", file));
+    let address = broker.line.split_whitespace().nth(3).expect("an address");
+    assert_eq!(notification(), format!("READY=1\nSTATUS=Serving clients on {address}\n"));
+    signal(&broker, "TERM");
+    assert!(notification().starts_with("STOPPING=1\n"));
+    assert_eq!(broker.child.wait().expect("ended").code(), Some(0));
 }
 
 #[test]

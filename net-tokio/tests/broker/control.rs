@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use verdict_client::history_recorder::HistoryRecorder;
 use verdict_client::workload::{self, WorkloadTarget};
-use verdict_manual_tables::{check, former_name};
 use verdict_torture::serve_process::ServeProcess;
 
 /// A broker process with the control API, which is killed on drop.
@@ -251,7 +250,7 @@ fn check_of_unknown_topics_does_not_hold() {
 }
 
 #[test]
-fn manual_lists_former_names_that_the_control_api_accepts() {
+fn control_api_accepts_and_sends_the_names_that_copied_kits_use() {
     let broker = ControlledBroker::start();
     let actions = ["reject", "refuse"];
     for action in actions {
@@ -262,6 +261,4 @@ fn manual_lists_former_names_that_the_control_api_accepts() {
     let fields = ["fired", "struck"];
     let faults = broker.call("GET", "/faults", "").1.to_string();
     assert!(fields.iter().all(|field| faults.contains(&format!("\"{field}\":"))), "{faults}");
-    let names = [fields, actions].map(|[current, former]| former_name(current, former));
-    check("compatibility.md", "former control API names", &names.join(", "));
 }

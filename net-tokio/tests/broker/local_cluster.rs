@@ -14,7 +14,7 @@ fn verdict(line: &str) -> (Option<i32>, String, String) {
 #[test]
 fn three_brokers_survive_every_fault_that_needs_no_s3_bucket() {
     let (code, out, log) =
-        verdict("torture --members 3 --rounds 9 --life-ms 200 -o verdict.lease.ms=1500");
+        verdict("torture --brokers 3 --rounds 9 --uptime-ms 200 -o verdict.lease.ms=1500");
     assert_eq!(code, Some(0), "{log}");
     for fault in "kill-broker long-crash pause-broker lease-pause shutdown replace-broker \
                   takeover-crash crash-all cut-brokers"
@@ -41,22 +41,21 @@ fn torture_without_a_fault_says_so() {
 
 #[test]
 fn requested_fault_without_its_prerequisite_is_an_error() {
-    let (code, _, log) = verdict("torture --members 2 --deaths cut-bucket");
+    let (code, _, log) = verdict("torture --brokers 2 --faults cut-bucket");
     assert_eq!(code, Some(1));
     assert!(log.contains("`cut-bucket` requires an s3:// bucket"), "{log}");
 }
 
 #[test]
 fn broker_startup_failure_is_reported_with_its_cause() {
-    let (code, _, log) = verdict("torture --members 2 -o verdict.lease.ms=soon");
+    let (code, _, log) = verdict("torture --brokers 2 -o verdict.lease.ms=soon");
     assert_eq!(code, Some(1));
     assert!(log.contains("exited unexpectedly") && log.contains("verdict.lease.ms"), "{log}");
 }
 
 #[test]
 fn bench_counts_puts_per_commit() {
-    // `--members` is the former name of `--brokers`.
-    let (code, out, log) = verdict("bench --members 2 --workloads commits --seconds 0.1");
+    let (code, out, log) = verdict("bench --brokers 2 --workloads commits --seconds 0.1");
     assert_eq!(code, Some(0), "{log}");
     assert!(cell(&out, "2 brokers, bucket + 0 ms | 100", 7) > 0.0, "{out}");
 }

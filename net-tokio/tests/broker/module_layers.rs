@@ -10,14 +10,14 @@ use std::path::Path;
 /// The modules that each module imports, by module path (`store::log::segment`).
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Collects the source of every module under a directory, excluding tests and former names.
+/// Collects the source of every module under a directory, excluding tests.
 fn sources(dir: &Path, path: &[&str], found: &mut BTreeMap<String, String>) {
     for entry in std::fs::read_dir(dir).expect("the source directory exists") {
         let entry = entry.expect("readable").path();
         let name = entry.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
         let is_test = name == "testing" || name.ends_with("tests");
         let is_rust = entry.extension().is_none_or(|extension| extension == "rs");
-        if is_test || !is_rust || name == "compat" {
+        if is_test || !is_rust {
             continue;
         }
         let own: Vec<&str> = path.iter().copied().chain([name]).collect();

@@ -34,7 +34,7 @@ fn write(producer: &BaseProducer, value: &str) {
 fn commit_takes_effect_once_when_its_response_is_lost() {
     let broker = FaultyBroker::start().with_strict_faults();
     let producer = producer_in_transaction(&broker, "a");
-    let lost = broker.fault(&Fault::at_response("EndTxn", "drop").of_client("payments"));
+    let lost = broker.fault(&Fault::at_response("EndTxn", "lose-response").of_client("payments"));
     producer.commit_transaction(TIMEOUT).expect("the client retries");
     assert!(broker.wait_for(lost, TIMEOUT).struck);
     assert_eq!(consumer::committed(&broker.bootstrap(), "t"), ["a"]);
@@ -74,7 +74,7 @@ fn producer_is_fenced_after_the_transaction_timeout() {
 fn commit_is_acknowledged_before_consumers_see_it() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
-    let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
+    let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "block"));
     producer.commit_transaction(TIMEOUT).expect("the commit is acknowledged");
     assert!(broker.wait_for(held, TIMEOUT).struck);
     assert_eq!(broker.held_at(), Some("txn.prepare.persisted"));
@@ -87,7 +87,7 @@ fn commit_is_acknowledged_before_consumers_see_it() {
 fn commit_shares_its_sync_as_in_the_server() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
-    let shared = broker.fault(&Fault::at_mark("txn.complete.shared_sync", "jump 0"));
+    let shared = broker.fault(&Fault::at_mark("txn.complete.shared_sync", "jump-clock 0"));
     producer.commit_transaction(TIMEOUT).unwrap();
     assert!(broker.wait_for(shared, Duration::ZERO).struck);
 }
@@ -96,13 +96,13 @@ fn commit_shares_its_sync_as_in_the_server() {
 fn fault_at_the_decision_skips_a_commit_that_already_shares_its_sync() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
-    let mut stall = Fault::now("hold");
+    let mut stall = Fault::now("block");
     (stall.at.disk, stall.at.path) = (Some("*".to_owned()), Some("journal".to_owned()));
     let stalled = broker.fault(&stall);
     let held = std::thread::scope(|scope| {
         scope.spawn(|| producer.commit_transaction(TIMEOUT).unwrap());
         assert!(broker.wait_for(stalled, TIMEOUT).struck);
-        let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "hold"));
+        let held = broker.fault(&Fault::at_mark("txn.prepare.persisted", "block"));
         broker.resume();
         held
     });
@@ -117,7 +117,7 @@ fn fault_at_the_decision_skips_a_commit_that_already_shares_its_sync() {
 fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
-    let crashed = broker.fault(&Fault::at_mark("txn.prepare.persisted", "crash 20"));
+    let crashed = broker.fault(&Fault::at_mark("txn.prepare.persisted", "crash-broker 20"));
     producer.commit_transaction(TIMEOUT).expect("the client retries");
     assert!(broker.wait_for(crashed, TIMEOUT).struck);
     consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
@@ -131,7 +131,7 @@ fn prepared_commit_survives_a_crash_and_restart_on_the_same_port() {
 fn events_record_the_error_that_the_client_received() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
-    broker.fault(&Fault::at_request("EndTxn", "refuse COORDINATOR_NOT_AVAILABLE"));
+    broker.fault(&Fault::at_request("EndTxn", "reject COORDINATOR_NOT_AVAILABLE"));
     producer.commit_transaction(TIMEOUT).expect("the client retries");
     let (events, _) = broker.events(0);
     let ends = events.into_iter().filter_map(|timed| match timed.event {
@@ -148,13 +148,13 @@ fn events_record_the_error_that_the_client_received() {
 fn delayed_zombie_produce_is_rejected_after_fencing() {
     let broker = FaultyBroker::start();
     let zombie = producer_in_transaction(&broker, "a");
-    let late = broker.fault(&Fault::at_request("Produce", "hold").of_id("payments"));
+    let late = broker.fault(&Fault::at_request("Produce", "block").of_id("payments"));
     zombie.send(BaseRecord::<(), str>::to("t").payload("zombie")).expect("queued");
     assert!(broker.wait_for(late, TIMEOUT).struck);
     drop(zombie);
     let successor = producer_in_transaction(&broker, "heir");
     // This fault has no effect. It only shows that the broker reached the mark.
-    let rejected = broker.fault(&Fault::at_mark("partition.producer.epoch_below", "jump 0"));
+    let rejected = broker.fault(&Fault::at_mark("partition.producer.epoch_below", "jump-clock 0"));
     broker.resume();
     successor.commit_transaction(TIMEOUT).expect("committed");
     consumer::until_committed(&broker.bootstrap(), "t", &["heir"]);
@@ -167,10 +167,10 @@ fn delayed_zombie_produce_is_rejected_after_fencing() {
 #[test]
 fn crashed_or_held_broker_stops_on_drop() {
     let broker = FaultyBroker::start();
-    broker.fault(&Fault::now("crash 3600000"));
+    broker.fault(&Fault::now("crash-broker 3600000"));
     drop(broker);
     let broker = FaultyBroker::start();
-    let mut held = Fault::now("hold");
+    let mut held = Fault::now("block");
     held.at.disk = Some("*".to_owned());
     broker.fault(&held);
     drop(broker);
@@ -181,7 +181,7 @@ fn broker_restarts_after_a_crash_during_shutdown() {
     let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
     producer.commit_transaction(TIMEOUT).expect("committed");
-    let crashed = broker.fault(&Fault::at_mark("store.checkpoint.done", "crash"));
+    let crashed = broker.fault(&Fault::at_mark("store.checkpoint.done", "crash-broker"));
     broker.restart();
     assert!(broker.wait_for(crashed, TIMEOUT).struck, "a clean stop ends with a checkpoint");
     consumer::until_committed(&broker.bootstrap(), "t", &["a"]);
@@ -201,13 +201,13 @@ fn test_fills_and_reads_a_topic_without_a_client() {
 #[should_panic(expected = "paymnets")]
 fn fault_that_never_fired_fails_a_strict_test() {
     let broker = FaultyBroker::start().with_strict_faults();
-    broker.fault(&Fault::at_response("EndTxn", "drop").of_client("paymnets"));
+    broker.fault(&Fault::at_response("EndTxn", "lose-response").of_client("paymnets"));
 }
 
 #[test]
 fn optional_fault_need_not_fire() {
     let broker = FaultyBroker::start().with_strict_faults();
-    let fault = broker.fault(&Fault::at_response("EndTxn", "drop"));
+    let fault = broker.fault(&Fault::at_response("EndTxn", "lose-response"));
     broker.make_optional(fault);
     assert!(!broker.wait_for(fault, Duration::ZERO).struck);
 }

@@ -5,6 +5,8 @@
 //! ([`external_broker`]). Its uptime varies from round to round. After the last restart, the log is
 //! read back and the simulator's oracles check the history. Clusters are subjected to more kinds of
 //! faults ([`cluster`]), and third-party clients to network faults ([`third_party`]).
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
 pub mod cluster;
 mod external_broker;

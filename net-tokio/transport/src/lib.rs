@@ -4,10 +4,11 @@
 //! `RUSTFLAGS="--cfg madsim"` replaces tokio with madsim's simulated sockets and clock. [`runtime`]
 //! hides the differences in threading, and each `madsim_stub` module stands in for code that needs a
 //! real network.
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
 pub mod base64_engines;
 pub mod clock;
-mod compat;
 pub mod config_error;
 #[doc(hidden)]
 pub mod config_providers;

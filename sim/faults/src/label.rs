@@ -196,7 +196,7 @@ labels! {
     /// Whether the data directory contains a directory that does not belong to the broker.
     Bystander: Config = "config.bystander",
     /// The configuration overrides that apply to every second run of a broker.
-    Later: Config = "config.later",
+    RestartConfig: Config = "config.later",
     /// Whether the brokers keep their logs in a bucket, how many brokers there are, and their
     /// timeouts.
     Bucket: Config = "config.bucket",

@@ -11,6 +11,8 @@ pub struct Row {
     pub effect: &'static str,
     /// The tools that can inject it, each with the former names that it accepts, separated by commas.
     pub tools: &'static [(Tool, &'static str)],
+    /// Its name in the list of faults of a recorded run, if that differs. Programs read the list.
+    pub recorded_as: Option<&'static str>,
     /// The direction of the message that it affects, if its name says so.
     pub message: Option<Message>,
     /// The words after its name in a scenario.
@@ -32,6 +34,7 @@ impl Row {
         name: "",
         effect: "",
         tools: &[],
+        recorded_as: None,
         message: None,
         arguments: &[],
         sites: &[Site::Anywhere],

@@ -35,6 +35,7 @@ macro_rules! faults {
 faults! {
     LoseRequest = "lose-request" {
         effect: "The request is lost, and its connection closes.",
+        recorded_as: Some("request lost"),
         tools: &[(Scenario, "drop"), (Random, "request-lost"), (Play, "drop"), (Kit, "drop")],
         message: Some(Message::Request),
         sites: &[Site::Request, Site::Bucket],
@@ -48,6 +49,7 @@ faults! {
     LoseResponse = "lose-response" {
         effect: "The request takes effect, but its response is lost and its connection closes. \
                  With `MS`, a bucket applies the operation that much later.",
+        recorded_as: Some("response lost"),
         tools: &[(Scenario, "drop, unheard"), (Random, "response-lost"), (Play, "drop"), (Kit, "drop")],
         message: Some(Message::Response),
         arguments: &[Argument::BucketDelay],
@@ -63,6 +65,7 @@ faults! {
     DelayRequest = "delay-request" {
         effect: "The request is delayed. A delayed `list` misses every key that is created or \
                  deleted meanwhile.",
+        recorded_as: Some("request delayed"),
         tools: &[(Scenario, "delay"), (Random, "request-delayed"), (Play, "delay"), (Kit, "delay")],
         message: Some(Message::Request),
         arguments: &[Argument::Duration],
@@ -74,6 +77,7 @@ faults! {
     DuplicateRequest = "duplicate-request" {
         effect: "The request arrives twice. A bucket applies a duplicated PUT, but reports that \
                  the object exists.",
+        recorded_as: Some("request repeated"),
         tools: &[(Scenario, "repeated"), (Random, "request-duplicated"), (Play, "duplicate")],
         message: Some(Message::Request),
         sites: &[Site::Put],
@@ -81,6 +85,7 @@ faults! {
     }
     DelayResponse = "delay-response" {
         effect: "The response is delayed.",
+        recorded_as: Some("response delayed"),
         tools: &[(Scenario, "delay"), (Random, "response-delayed"), (Play, "delay"), (Kit, "delay")],
         message: Some(Message::Response),
         arguments: &[Argument::Duration],
@@ -90,6 +95,7 @@ faults! {
     CrashBroker = "crash-broker" {
         effect: "The broker crashes, which can discard unsynced data. It restarts after 50 ms, or \
                  after `MS`.",
+        recorded_as: Some("crash"),
         tools: &[(Scenario, "crash"), (Random, "crash"), (Play, "crash"), (Kit, "crash")],
         arguments: &[Argument::OptionalBroker, Argument::Downtime],
         // A node that crashes constantly makes no progress.
@@ -103,29 +109,34 @@ faults! {
     }
     CrashInRecovery = "crash-in-recovery" {
         effect: "The broker crashes again soon after a restart.",
+        recorded_as: Some("crash in recovery"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::CrashAgain, 5_000).outage(),
     }
     Shutdown = "shutdown" {
         effect: "The broker shuts down cleanly, and starts again.",
-        tools: &[(Scenario, ""), (Random, ""), (Torture, "restart")],
+        recorded_as: Some("node stopped"),
+        tools: &[(Scenario, ""), (Random, ""), (Torture, "")],
         arguments: &[Argument::OptionalBroker],
         rate: Rate::per_operation(Label::Stop, 8).outage(),
     }
     Upgrade = "upgrade" {
         effect: "The broker restarts with a static `transaction.version` of 2, which only a new \
                  cluster may adopt.",
+        recorded_as: Some("upgraded"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::Upgrade, 8_000),
     }
     PauseBroker = "pause-broker" {
         effect: "The broker's process is paused.",
-        tools: &[(Scenario, "pause"), (Random, "broker-paused"), (Torture, "pause")],
+        recorded_as: Some("node paused"),
+        tools: &[(Scenario, "pause"), (Random, "broker-paused"), (Torture, "")],
         arguments: &[Argument::Broker, Argument::Duration],
         rate: Rate::per_operation(Label::NodePaused, 20).outage(),
     }
     CrashClient = "crash-client" {
         effect: "The producer, group member or instance of a service crashes and restarts.",
+        recorded_as: Some("client dies"),
         tools: &[(Scenario, ""), (Random, "client-crash"), (Play, ""), (Rehearse, "kill")],
         arguments: &[Argument::Client],
         rate: Rate::per_operation(Label::ClientDies, 300).outage(),
@@ -137,6 +148,7 @@ faults! {
     }
     PauseClient = "pause-client" {
         effect: "The client is paused, including its heartbeats, and resumes with its old state.",
+        recorded_as: Some("client paused"),
         tools: &[(Scenario, "pause"), (Random, "client-paused"), (Play, "pause"), (Kit, "pause")],
         arguments: &[Argument::Client, Argument::Duration],
         rate: Rate::per_operation(Label::ClientPaused, 300).outage(),
@@ -145,27 +157,32 @@ faults! {
     }
     JumpClock = "jump-clock" {
         effect: "The broker's wall clock jumps forwards or backwards.",
+        recorded_as: Some("clock jump"),
         tools: &[(Scenario, "jump"), (Random, "clock-jump"), (Kit, "jump")],
         arguments: &[Argument::OptionalBroker, Argument::Shift],
         rate: Rate::per_operation(Label::ClockJumps, 30),
     }
     WriteFails = "write-fails" {
         effect: "A write fails, possibly after a part of it was applied.",
+        recorded_as: Some("write fails"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::WriteFails, 60).outage(),
     }
     SyncFails = "sync-fails" {
         effect: "A sync fails. The data is lost, but its pages are marked clean.",
+        recorded_as: Some("sync fails"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::SyncFails, 25).outage(),
     }
     ReadFails = "read-fails" {
         effect: "A read fails.",
+        recorded_as: Some("read fails"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::ReadFails, 40),
     }
     DiskFull = "disk-full" {
         effect: "The file operation fails for lack of space.",
+        recorded_as: Some("disk full"),
         tools: &[(Scenario, "no-space"), (Random, ""), (Kit, "no-space")],
         sites: &[Site::Disk],
         rate: Rate::per_operation(Label::DiskFull, 40).outage(),
@@ -174,6 +191,7 @@ faults! {
     }
     Stall = "stall" {
         effect: "The storage operation is delayed, and on a disk so is its I/O queue.",
+        recorded_as: Some("disk stalls"),
         tools: &[(Scenario, ""), (Random, "disk-stalls"), (Play, "delay")],
         arguments: &[Argument::Duration],
         sites: &[Site::Disk, Site::Bucket, Site::Commit],
@@ -183,18 +201,21 @@ faults! {
     }
     DerivedFileDamaged = "derived-file-damaged" {
         effect: "Snapshots, an index or a leader epoch checkpoint are damaged while the broker is down.",
+        recorded_as: Some("derived file damaged"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::DerivedDamaged, 5_000),
     }
     NewerRecord = "newer-record" {
         effect: "While the broker is down, a superseded record of the transaction log becomes one \
                  of a future version.",
+        recorded_as: Some("newer record"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::NewerRecord, 1_000),
     }
     Corrupt = "corrupt" {
         effect: "When the broker is next down, a bit flips in its records. A scenario corrupts \
                  the oldest segment of the partition.",
+        recorded_as: Some("bit rot"),
         tools: &[(Scenario, "rot"), (Random, "corruption")],
         arguments: &[Argument::Partition],
         topology: Topology::Standalone,
@@ -204,6 +225,7 @@ faults! {
     LoseCheckpoints = "lose-checkpoints" {
         effect: "When the broker is next down, its checkpoint files are deleted. At random, one \
                  may remain.",
+        recorded_as: Some("checkpoint lost"),
         tools: &[(Scenario, "lose checkpoints"), (Random, "checkpoint-lost")],
         topology: Topology::Standalone,
         rate: Rate::per_occasion(Label::CheckpointLost, 4_000).one_seed_in(8),
@@ -211,12 +233,14 @@ faults! {
     ShadowRecovery = "shadow-recovery" {
         effect: "A second node recovers from a copy of the durable data. The broker is not \
                  affected.",
+        recorded_as: Some("shadow recovery"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::Shadow, 30).one_seed_in(4),
     }
     MoveLeader = "move-leader" {
         effect: "A partition of `records`, `transactions` or `offsets` moves to this broker. The \
                  others learn this `MS` later, or cannot reach the bucket for that time.",
+        recorded_as: Some("leader moves"),
         tools: &[(Scenario, "move"), (Random, "leader-change")],
         arguments: &[Argument::Topic, Argument::Partition, Argument::Leader, Argument::Late],
         topology: Topology::Several,
@@ -224,23 +248,27 @@ faults! {
     }
     LeaderUpdateLate = "leader-update-late" {
         effect: "A broker learns of a new leader late.",
+        recorded_as: Some("news late"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::NewsLate, 8_000).clustered(),
     }
     PeerMessageLost = "peer-message-lost" {
         effect: "A request or a response between brokers is lost.",
+        recorded_as: Some("peer message lost"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::PeerLost, 1_000).clustered(),
     }
     PeerRequestDelayed = "peer-request-delayed" {
         effect: "A request between brokers is delayed beyond its timeout.",
+        recorded_as: Some("peer message delayed"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::PeerDelayed, 1_000).clustered().outage(),
     }
     CutBrokers = "cut-brokers" {
         effect: "Two brokers lose their messages to each other, at most until the workload ends. \
                  Both still reach the bucket.",
-        tools: &[(Scenario, "cut"), (Random, "network-partition"), (Torture, "cut-peers")],
+        recorded_as: Some("peers cut"),
+        tools: &[(Scenario, "cut"), (Random, "network-partition"), (Torture, "")],
         arguments: &[Argument::Broker, Argument::Peer, Argument::Duration],
         rate: Rate::per_operation(Label::PeersCut, 400).clustered().outage(),
         attempts: &[attempt(80, Kind::Partition, &[Site::PeerRequest], Outage)],
@@ -248,21 +276,25 @@ faults! {
     }
     BucketRequestDelayed = "bucket-request-delayed" {
         effect: "A request is delayed on its way to the bucket.",
+        recorded_as: Some("confirm delayed"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::ConfirmDelayed, 200).clustered(),
     }
     PeerResponseSlow = "peer-response-slow" {
         effect: "A response from another broker is slow, but arrives before its timeout.",
+        recorded_as: Some("peer answer slow"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::PeerSlow, 6_000).clustered(),
     }
     BucketFails = "bucket-fails" {
         effect: "The bucket reports no result for an operation, or a wrong one.",
+        recorded_as: Some("bucket fails"),
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::BucketFails, 600).clustered().outage(),
     }
     CutBucket = "cut-bucket" {
         effect: "The broker cannot reach the bucket.",
+        recorded_as: Some("bucket cut"),
         tools: &[(Scenario, "cut"), (Random, "bucket-unreachable"), (Torture, "")],
         arguments: &[Argument::Duration],
         sites: &[Site::Bucket],
@@ -272,12 +304,14 @@ faults! {
     }
     LongOutage = "long-outage" {
         effect: "One crash, pause, full disk or network partition lasts from seconds to hours.",
+        recorded_as: Some("long outage"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::LongOutage, 5_000).one_seed_in(8),
     }
     ClockDrift = "clock-drift" {
         effect: "A broker's monotonic clock is slow by this rate, and stops during some pauses, \
                  as on a suspended machine.",
+        recorded_as: Some("clock drift"),
         tools: &[(Random, "")],
         // A lease allows for up to 9%.
         rate: Rate::whole_run(800).clustered(),
@@ -285,22 +319,26 @@ faults! {
     BucketSlow = "bucket-slow" {
         effect: "The bucket has a high latency and a low bandwidth for the whole run. The rate is \
                  the severity.",
+        recorded_as: Some("bucket slow"),
         tools: &[(Random, "")],
         rate: Rate::whole_run(10_000).clustered(),
     }
     PermanentFault = "permanent-fault" {
         effect: "One broker stays down or unreachable after the other faults have stopped.",
+        recorded_as: Some("permanent fault"),
         tools: &[(Random, "")],
         rate: Rate::per_occasion(Label::Permanent, 10_000).clustered(),
     }
     DaysPass = "days-pass" {
         effect: "After the final read, days pass while some clients stay active. A scenario has \
                  this as a feature.",
+        recorded_as: Some("days pass"),
         rate: Rate::whole_run(1).one_seed_in(8),
     }
     LeakCheck = "leak-check" {
         effect: "At the end, the idle brokers are checked for leaks. A scenario has this as a \
                  feature.",
+        recorded_as: Some("leak check"),
         rate: Rate::whole_run(1),
     }
     CrashInTransaction = "crash-in-transaction" {
@@ -381,7 +419,7 @@ faults! {
     }
     KillBroker = "kill-broker" {
         effect: "Like `power-off`, but only the process ends, so unsynced data survives.",
-        tools: &[(Scenario, "kill"), (Torture, "crash")],
+        tools: &[(Scenario, "kill"), (Torture, "")],
         arguments: &[Argument::Downtime],
         sites: &[Site::BrokerOutput],
         attempts: &[attempt(51, Kind::Crash, &[Site::StandaloneOutput], Brief)],
@@ -394,7 +432,7 @@ faults! {
     ReplaceBroker = "replace-broker" {
         effect: "The broker starts on another host. Its old process keeps running, and keeps its \
                  connections.",
-        tools: &[(Scenario, ""), (Torture, "duplicate-id")],
+        tools: &[(Scenario, ""), (Torture, "")],
         arguments: &[Argument::Broker],
         topology: Topology::InBucket,
     }
@@ -484,7 +522,7 @@ faults! {
         tools: &[(Rehearse, "")],
     }
     BucketResponseCorrupt = "bucket-response-corrupt" {
-        effect: "The data of a response from the bucket is corrupt, at most once for each object. \
+        effect: "The data of a response from the bucket is corrupt, up to three times for each object, and in another way each time. \
                  The stored object is intact.",
         tools: &[(Random, "")],
         rate: Rate::per_operation(Label::ResponseCorrupt, 1_000).clustered(),

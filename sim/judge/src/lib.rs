@@ -8,6 +8,5 @@
 //!   oracles therefore check the simulator, the server in its own tests and histories recorded from
 //!   Apache Kafka.
 
-mod compat;
 pub mod history;
 pub mod oracles;

@@ -24,8 +24,9 @@
 //! assert_eq!(timeline.findings[0].began, Some(request), "first mention of transaction 1");
 //! assert!(render(&timeline).contains("a response is lost"));
 //! ```
+//!
+//! This crate is internal to Verdict, and can change in any release.
 
-mod compat;
 mod locate;
 mod render;
 mod timeline;
@@ -35,6 +36,3 @@ pub use self::timeline::{
     DeliveryStatus, Lane, LaneId, LaneKind, MessageDelivery, PartitionOffsets, StepId, StepKind,
     Timeline, TimelineStep, TimelineViolation,
 };
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::root::*;

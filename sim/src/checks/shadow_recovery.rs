@@ -199,7 +199,7 @@ fn collect_garbage(config: &BrokerConfig, bucket: SimBucket, wall_ms: i64) -> Si
 
 impl ShadowNode {
     fn in_bucket(config: BrokerConfig, wall_ms: i64) -> Self {
-        let node = Node::in_bucket_with_locks(config, vec!["the shadow host".to_owned()]);
+        let node = Node::in_bucket(config, vec!["the shadow host".to_owned()]);
         Self::new(node, SimDisk::default(), wall_ms)
     }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Parser, Subcommand};
 use verdict_core::marks::Mark;
-use verdict_sim::event_orders::Schedule;
 use verdict_sim::exit_codes::{BROKEN, LIVENESS, NONDETERMINISM, SAFETY};
+use verdict_sim::search::event_orders::Schedule;
 use verdict_sim::search::{FAULTS_MAX, FaultKind};
 use verdict_sim::world::{BrokerProfile, WorldSize};
 
@@ -193,7 +193,6 @@ pub(super) enum Command {
         bucket: bool,
     },
     /// Checks a history for violations. It may come from this simulator or from any broker.
-    #[command(alias = "judge")]
     Check {
         /// History file, in JSON lines format.
         file: PathBuf,
@@ -385,9 +384,8 @@ fn parse_mark(name: &str) -> Result<Mark, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
     use clap::error::ErrorKind;
-    use verdict_manual_tables::{check, former_name, table};
+    use verdict_manual_tables::{check, table};
 
     use super::*;
 
@@ -413,15 +411,5 @@ mod tests {
     fn manual_lists_every_exit_code() {
         let rows = EXIT_CODES.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
         check("simulate.md", "exit codes", &table(["exit code", "meaning"], rows));
-    }
-
-    #[test]
-    fn manual_lists_every_former_subcommand() {
-        let mut names = Vec::new();
-        for command in Cli::command().get_subcommands() {
-            let current = command.get_name();
-            names.extend(command.get_all_aliases().map(|former| former_name(current, former)));
-        }
-        check("compatibility.md", "former simulator subcommands", &names.join(", "));
     }
 }

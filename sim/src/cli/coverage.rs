@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use verdict_core::marks::Mark;
-use verdict_sim::coverage::{ReachedBy, reached_by};
 use verdict_sim::history::Exemption;
 use verdict_sim::oracles::{Account, Subject, oracle_label};
+use verdict_sim::search::coverage::{ReachedBy, reached_by};
 use verdict_sim::{say, stdout};
 
 use super::results::{Results, Status};

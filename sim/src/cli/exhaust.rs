@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use verdict_sim::event_orders::run_schedule;
-use verdict_sim::event_orders::{Schedule, SearchBound, TxnIdSharing, exhaust};
+use verdict_sim::search::event_orders::run_schedule;
+use verdict_sim::search::event_orders::{Schedule, SearchBound, TxnIdSharing, exhaust};
 use verdict_sim::trace::Trace;
 use verdict_sim::{say, stdout};
 

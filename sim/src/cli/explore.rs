@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use verdict_core::marks::Mark;
-use verdict_sim::branching::explore_branches;
-use verdict_sim::explore::{
-    Exploration, ExplorationSummary, RunFailure, RunResult, explore_until, explore_without_checks,
+use verdict_sim::search::branching::explore_branches;
+use verdict_sim::search::explore::{
+    Exploration, ExplorationSummary, explore_until, explore_without_checks,
 };
-use verdict_sim::nightly::NightlyConfig;
-use verdict_sim::report::{averages, resident_mb, speed};
-use verdict_sim::save::{commit, save_branch, save_seed};
+use verdict_sim::search::nightly::NightlyConfig;
+use verdict_sim::search::report::{averages, resident_mb, speed};
+use verdict_sim::search::save::{commit, save_branch, save_seed};
+use verdict_sim::world::run::{RunFailure, RunResult};
 use verdict_sim::world::{Seed, WorldOverrides};
 use verdict_sim::{say, stdout};
 

@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 
-use verdict_sim::explore::{RunFailure, history_of};
 use verdict_sim::history::History;
 use verdict_sim::oracles::{Assessment, assess_history};
 use verdict_sim::world::Seed;
+use verdict_sim::world::run::{RunFailure, history_of};
 use verdict_sim::{say, stdout};
 
 pub(super) fn print_history(seed: Seed) -> ExitCode {

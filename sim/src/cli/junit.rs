@@ -1,81 +1,41 @@
 //! Formats results as JUnit XML.
 
 use std::io;
+use std::time::Duration;
 
-use quick_xml::Writer;
-use quick_xml::events::{BytesDecl, BytesText, Event};
+use quick_junit::{NonSuccessKind, Report, TestCaseStatus, TestSuite};
+use verdict_core::printable::escape;
 
-use super::results::{Problem, Results, Status, TestCase};
+use super::results::{Results, Status, TestCase};
 
-/// Returns the XML document. A failed case is a `<failure>`, and an incomplete one is an `<error>`,
-/// because CI systems treat `<skipped>` as a success.
+/// Returns the XML document.
 pub(super) fn render(results: &Results) -> io::Result<Vec<u8>> {
-    let count = |status| results.cases.iter().filter(|case| case.status == status).count();
-    let suite = format!("verdict-sim {}", results.command);
-    let totals = [
-        ("name", suite.clone()),
-        ("tests", results.cases.len().to_string()),
-        ("failures", count(Status::Failed).to_string()),
-        ("errors", count(Status::Incomplete).to_string()),
-        ("time", format!("{:.3}", results.cases.iter().map(|case| case.seconds).sum::<f64>())),
-    ];
-    let totals = || totals.iter().map(|(name, value)| (*name, value.as_str()));
-    let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
-    writer.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
-    writer.create_element("testsuites").with_attributes(totals()).write_inner_content(
-        |writer| {
-            let element = writer.create_element("testsuite").with_attributes(totals());
-            element.write_inner_content(|writer| {
-                results.cases.iter().try_for_each(|case| write_case(writer, &suite, case))
-            })?;
-            Ok(())
-        },
-    )?;
-    Ok(writer.into_inner())
-}
-
-fn write_case(writer: &mut Writer<Vec<u8>>, suite: &str, case: &TestCase) -> io::Result<()> {
-    let element = writer.create_element("testcase").with_attributes([
-        ("name", xml_text(&case.name).as_str()),
-        ("classname", suite),
-        ("time", &format!("{:.3}", case.seconds)),
-    ]);
-    if case.problem.is_none() && case.broker.is_none() {
-        return element.write_empty().map(drop);
-    }
-    element.write_inner_content(|writer| {
-        if let Some(problem) = &case.problem {
-            write_problem(writer, case, problem)?;
-        }
+    let name = format!("verdict-sim {}", results.command);
+    let time = Duration::from_secs_f64(results.cases.iter().map(|case| case.seconds).sum());
+    let mut suite = TestSuite::new(&name);
+    for case in &results.cases {
+        let mut element = quick_junit::TestCase::new(escape(&case.name), status(case));
+        element.set_classname(&name).set_time(Duration::from_secs_f64(case.seconds));
         if let Some(broker) = &case.broker {
-            let text = format!("broker: {broker}");
-            writer.create_element("system-out").write_text_content(BytesText::new(&text))?;
+            element.set_system_out(format!("broker: {broker}"));
         }
-        Ok(())
-    })?;
-    Ok(())
+        suite.add_test_case(element);
+    }
+    suite.set_time(time);
+    let xml = Report::new(&name).set_time(time).add_test_suite(suite).to_string();
+    xml.map(String::into_bytes).map_err(io::Error::other)
 }
 
-fn write_problem(
-    writer: &mut Writer<Vec<u8>>,
-    case: &TestCase,
-    problem: &Problem,
-) -> io::Result<()> {
-    let message = xml_text(&problem.message);
-    let details = match &case.reproduce {
-        Some(command) => format!("{message}\n\nTo reproduce: {}", xml_text(command)),
-        None => message.clone(),
-    };
-    writer
-        .create_element(if case.status == Status::Failed { "failure" } else { "error" })
-        .with_attribute(("type", problem.kind.as_str()))
-        .with_attribute(("message", message.lines().next().unwrap_or_default()))
-        .write_text_content(BytesText::new(&details))
-        .map(drop)
-}
-
-/// Replaces the characters that XML 1.0 cannot contain, not even as references.
-fn xml_text(text: &str) -> String {
-    let is_forbidden = |c| matches!(c, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
-    text.replace(is_forbidden, "\u{fffd}")
+/// An incomplete case is an `<error>`, because CI systems treat `<skipped>` as a success.
+fn status(case: &TestCase) -> TestCaseStatus {
+    let Some(problem) = &case.problem else { return TestCaseStatus::success() };
+    let is_failed = case.status == Status::Failed;
+    let kind = if is_failed { NonSuccessKind::Failure } else { NonSuccessKind::Error };
+    let reproduce = case.reproduce.as_ref().map(|command| format!("\n\nTo reproduce: {command}"));
+    let mut status = TestCaseStatus::non_success(kind);
+    status
+        .set_type(problem.kind.as_str())
+        .set_message(problem.message.lines().next().unwrap_or_default())
+        .set_description(problem.message.clone() + &reproduce.unwrap_or_default());
+    status
 }

@@ -18,9 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use verdict_sim::event_orders::TxnIdSharing;
-use verdict_sim::explore::Exploration;
 use verdict_sim::oracles::Account;
+use verdict_sim::search::event_orders::TxnIdSharing;
+use verdict_sim::search::explore::Exploration;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 use verdict_sim::{exit_codes, say};
 
@@ -40,7 +40,7 @@ static VERBOSE: AtomicBool = AtomicBool::new(false);
 pub(crate) fn main() -> ExitCode {
     // Panics are caught per seed and reported with it.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
-    verdict_sim::save::set_commit(args::COMMIT);
+    verdict_sim::search::save::set_commit(args::COMMIT);
     let Cli { command, verbose } = Cli::parse();
     VERBOSE.store(verbose, Ordering::Relaxed);
     match command {
@@ -100,7 +100,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Canary { save } => run_canary(save.as_deref()),
         Command::Hash { seeds, jobs, from } => {
             let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
-            let summary = verdict_sim::explore::explore(plan, |_, _| {});
+            let summary = verdict_sim::search::explore::explore(plan, |_, _| {});
             say!("{:016x} over {} seeds from {from}", summary.hash, summary.seeds);
             if summary.seeds == 0 {
                 say!("INCOMPLETE: no seed ran");

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
-use verdict_sim::play::PlayServer;
 use verdict_sim::say;
+use verdict_sim::scenario::play::PlayServer;
 use verdict_sim::world::BrokerProfile;
 
 pub(super) fn play(

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use verdict_core::marks::Mark;
-use verdict_sim::explore::RunFailure;
 use verdict_sim::oracles::Account;
-use verdict_sim::save::commit;
+use verdict_sim::search::save::commit;
 use verdict_sim::stdout::worst;
+use verdict_sim::world::run::RunFailure;
 
 use super::junit;
 

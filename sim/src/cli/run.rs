@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use verdict_core::marks::Mark;
-use verdict_sim::explore::{RunFailure, RunResult, run_seed};
-use verdict_sim::save::commit;
 use verdict_sim::scenario::{Scenario, ScenarioError, read_file};
+use verdict_sim::search::page;
+use verdict_sim::search::save::commit;
 use verdict_sim::trace::{Trace, TraceDetail};
+use verdict_sim::world::run::{RunFailure, RunResult, run_seed};
 use verdict_sim::world::{BrokerProfile, Seed};
-use verdict_sim::{exit_codes, page, say, stdout};
+use verdict_sim::{exit_codes, say, stdout};
 
 use super::args::TraceLevel;
 use super::results::{Problem, ResultFiles, Results, TestCase, WriteError, shell_word};
@@ -50,7 +51,7 @@ fn write_page(
 pub(super) fn run_canary(save: Option<&Path>) -> ExitCode {
     // The lying disk also breaks invariants of the core, in seeds that the search skips.
     std::panic::set_hook(Box::new(|_| {}));
-    let (recorded, run) = match verdict_sim::canary::check() {
+    let (recorded, run) = match verdict_sim::search::canary::check() {
         Ok(found) => found,
         Err(reason) => {
             say!("CANARY: {reason}");

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use verdict_sim::search::FaultKind;
 
-use verdict_sim::save::{commit, save_page};
+use verdict_sim::search::save::{commit, save_page};
 use verdict_sim::search::{
     Bounds, Counterexample, Coverage, Remark, RemarkKind, Search, SearchError, SearchReport,
 };

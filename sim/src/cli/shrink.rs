@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use verdict_sim::save::{
+use verdict_sim::scenario::recorded_run::RecordedRun;
+use verdict_sim::scenario::{Scenario, ScenarioError, read_file};
+use verdict_sim::search::save::{
     Conversion, commit, save_page, save_seed, save_shrunk, save_shrunk_to_marks, scenario_name,
     shrunk_name,
 };
-use verdict_sim::scenario::recorded_run::RecordedRun;
-use verdict_sim::scenario::{Scenario, ScenarioError, read_file};
 use verdict_sim::trace::Trace;
 use verdict_sim::world::Seed;
 use verdict_sim::{exit_codes, say};
@@ -68,19 +68,7 @@ fn shrink_file(file: &Path, args: &ShrinkArgs) -> Result<(), ShrinkError> {
     };
     let of_seed = || scenario.seed().filter(|_| scenario.is_explored());
     match scenario.recorded.clone().or_else(|| of_seed().map(|seed| RecordedRun::of_seed(seed).0)) {
-        Some(recorded) => {
-            let result = shrink_recorded(&scenario, &recorded, &shrunk_file, conversion);
-            // A released command line asks only for the shrunk run.
-            if let Err(error @ ShrinkError::NoScenario(_)) = &result
-                && args.seed.is_none()
-                && args.scenario.is_none()
-                && shrunk_file.exists()
-            {
-                say!("{error}");
-                return Ok(());
-            }
-            result?;
-        }
+        Some(recorded) => shrink_recorded(&scenario, &recorded, &shrunk_file, conversion)?,
         None => {
             let failure =
                 scenario.run(Trace::quiet()).failure.ok_or(ShrinkError::PassingScenario)?;

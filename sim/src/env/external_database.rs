@@ -13,7 +13,7 @@ use crate::requests::ProducerIdAndEpoch;
 
 /// The external databases, keyed by the number of their transactional ID.
 #[derive(Clone, Debug, Default)]
-pub struct ExternalDatabases {
+pub(crate) struct ExternalDatabases {
     databases: ChunkMap<u32, Database>,
 }
 

@@ -44,7 +44,6 @@ use self::observations::Observations;
 use self::settings::WorldSettings;
 use self::shared_state::{IdAllocator, PipelinedBatches, PrivatePartitions};
 use self::txn_requests::TxnRequests;
-pub use crate::compat::scripted_faults;
 use crate::faults::action::is_fault;
 use crate::faults::choices::{ChoiceSource, Choices, Label};
 use crate::faults::scripted::{ScriptedFaults, is_write_api};
@@ -65,7 +64,7 @@ pub(crate) struct Responder {
 
 /// The environment shared by nodes and clients: time, the network and the event queue.
 #[derive(Clone, Debug)]
-pub struct Env {
+pub(crate) struct Env {
     /// The simulated time in microseconds.
     pub now_us: u64,
     /// The source of random decisions.
@@ -218,51 +217,40 @@ impl Env {
 
     /// Scales the idle time of a background client by the world's multiplier.
     #[must_use]
-    pub const fn rest(&self, us: u64) -> u64 {
+    pub(crate) const fn rest(&self, us: u64) -> u64 {
         us * self.settings.idle_factor
     }
 
     /// Returns the retry backoff after `in_vain` failed attempts. It is constant in a large world,
     /// and otherwise exponential, as in current clients (KIP-580).
     #[must_use]
-    pub fn retry_backoff(&self, us: u64, failed_attempts: u32) -> u64 {
+    pub(crate) fn retry_backoff(&self, us: u64, failed_attempts: u32) -> u64 {
         if self.settings.idle_factor > 1 { us << failed_attempts.min(4) } else { us }
-    }
-
-    /// Sets whether transactional ids expire within the run.
-    pub fn with_forgotten_ids(mut self, forgets: bool) -> Self {
-        self.settings.forgets_ids = forgets;
-        self
     }
 
     /// Returns whether clients send FindCoordinator before their first request to a group
     /// coordinator.
-    pub const fn finds_groups(&self) -> bool {
+    pub(crate) const fn finds_groups(&self) -> bool {
         self.settings.finds_groups
     }
 
-    /// Returns whether transactional ids expire within the run.
-    pub const fn forgets_ids(&self) -> bool {
-        self.settings.forgets_ids
-    }
-
     /// Returns whether producer state expires within the run.
-    pub const fn forgets_producers(&self) -> bool {
+    pub(crate) const fn forgets_producers(&self) -> bool {
         self.settings.forgets_producers
     }
 
     /// Schedules a wake-up for a client.
-    pub fn wake(&mut self, client: ClientId, at_us: u64) {
+    pub(crate) fn wake(&mut self, client: ClientId, at_us: u64) {
         self.queue.push(at_us.max(self.now_us), ScheduledEvent::Wake { client });
     }
 
     /// Pauses a client until `until_us`. Its events are deferred until then.
-    pub fn pause(&mut self, client: ClientId, until_us: u64) {
+    pub(crate) fn pause(&mut self, client: ClientId, until_us: u64) {
         self.paused.insert(client, until_us);
     }
 
     /// Opens a connection.
-    pub fn connect(&mut self, client: ClientId, broker: usize) -> ConnId {
+    pub(crate) fn connect(&mut self, client: ClientId, broker: usize) -> ConnId {
         self.network.connect(client, broker)
     }
 
@@ -289,12 +277,12 @@ impl Env {
     }
 
     /// Closes a connection from the client side. Requests already sent are still delivered.
-    pub fn close(&mut self, conn: ConnId) {
+    pub(crate) fn close(&mut self, conn: ConnId) {
         self.network.close(&mut self.queue, self.now_us, conn);
     }
 
     /// Resets a connection, which discards the requests still in flight on it.
-    pub fn reset(&mut self, conn: ConnId) {
+    pub(crate) fn reset(&mut self, conn: ConnId) {
         self.network.reset(conn);
     }
 
@@ -306,13 +294,13 @@ impl Env {
 
     /// Returns whether the brokers are clustered.
     #[must_use]
-    pub const fn is_cluster(&self) -> bool {
+    pub(crate) const fn is_cluster(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// Returns whether the response being delivered came from a stale leader.
     #[must_use]
-    pub const fn is_response_stale(&self) -> bool {
+    pub(crate) const fn is_response_stale(&self) -> bool {
         self.responder.is_stale
     }
 
@@ -335,7 +323,7 @@ impl Env {
     }
 
     /// Injects client faults: may pause the client, and returns whether it crashes.
-    pub fn client_faults(&mut self, client: ClientId) -> bool {
+    pub(crate) fn client_faults(&mut self, client: ClientId) -> bool {
         if self.fires(client, Fault::PauseClient) {
             let ms = self.choices.of(client).between(Label::ClientPause, 100, 8_000);
             self.mark(client, StepKind::Fault, || format!("is paused for {ms} ms"));
@@ -346,7 +334,7 @@ impl Env {
 
     /// Sends a request, which the network may drop, delay or duplicate. A broken connection
     /// delivers nothing. Returns whether a duplicate will arrive on another connection.
-    pub fn send(&mut self, conn: ConnId, corr: u32, version: i16, request: Request) -> bool {
+    pub(crate) fn send(&mut self, conn: ConnId, corr: u32, version: i16, request: Request) -> bool {
         let Some(client) = self.network.client_of(conn) else { return false };
         self.operations += 1;
         if !self.network.is_open(conn) {
@@ -486,7 +474,7 @@ impl Env {
 
     /// Sends a request on a new connection after a delay and ignores the response. This models a
     /// message from another sender that is still in flight.
-    pub fn send_detached(
+    pub(crate) fn send_detached(
         &mut self,
         client: ClientId,
         version: i16,
@@ -502,7 +490,7 @@ impl Env {
 
     /// Returns whether this producer id is the first to write to a private partition. A log that
     /// has never held a record does not accept batches out of order (KAFKA-15591).
-    pub fn is_first_producer(&mut self, part: PartitionNumber, pid: i64) -> bool {
+    pub(crate) fn is_first_producer(&mut self, part: PartitionNumber, pid: i64) -> bool {
         self.private_partitions.on_write(part, pid) == pid
     }
 
@@ -591,7 +579,7 @@ impl Env {
     }
 
     /// Appends an event to the history and the trace.
-    pub fn note(&mut self, client: ClientId, mut event: Event) {
+    pub(crate) fn note(&mut self, client: ClientId, mut event: Event) {
         match &mut event {
             Event::Fetched(fetch) => fetch.broker = self.responder.broker,
             Event::Assigned { .. }
@@ -683,52 +671,52 @@ impl Env {
     }
 
     /// Adds a client event to both the trace and the HTML timeline.
-    pub fn mark(&mut self, client: ClientId, kind: StepKind, text: impl Fn() -> String) {
+    pub(crate) fn mark(&mut self, client: ClientId, kind: StepKind, text: impl Fn() -> String) {
         self.trace_line(client, &text);
         self.trace.update_timeline(|timeline| timeline.client(self.now_us, client, kind, &text()));
     }
 
     /// Traces the crash of a client.
-    pub fn note_client_crash(&mut self, client: ClientId) {
+    pub(crate) fn note_client_crash(&mut self, client: ClientId) {
         self.mark(client, StepKind::Crash, || "crashes".to_owned());
     }
 
     /// Adds a line for a client to the trace, if trace lines are enabled.
-    pub fn trace_line(&mut self, client: ClientId, text: impl FnOnce() -> String) {
+    pub(crate) fn trace_line(&mut self, client: ClientId, text: impl FnOnce() -> String) {
         if self.trace.wants_lines() {
             self.trace.line(self.now_us, &format!("c{client}"), &text());
         }
     }
 
     /// Allocates a transaction number.
-    pub fn next_txn(&mut self) -> TxnNumber {
+    pub(crate) fn next_txn(&mut self) -> TxnNumber {
         self.ids.next_txn()
     }
 
     /// Allocates a record id.
-    pub fn next_app(&mut self) -> u64 {
+    pub(crate) fn next_app(&mut self) -> u64 {
         self.ids.next_app()
     }
 
     /// Returns a group offset that has not been committed before.
-    pub fn next_offset(&mut self) -> i64 {
+    pub(crate) fn next_offset(&mut self) -> i64 {
         self.ids.next_offset()
     }
 
     /// Returns the number of requests that clients have sent.
     #[must_use]
-    pub const fn operations(&self) -> u64 {
+    pub(crate) const fn operations(&self) -> u64 {
         self.operations
     }
 
     /// Returns the clients' wall-clock time in ms.
     #[must_use]
-    pub const fn wall_ms(&self) -> i64 {
+    pub(crate) const fn wall_ms(&self) -> i64 {
         EPOCH_MS + (self.now_us / 1_000) as i64 + self.skipped_ms
     }
 
     /// Records that the topic was created, so that the other clients can start.
-    pub fn topic_created(&mut self) {
+    pub(crate) fn topic_created(&mut self) {
         self.topic_created = true;
     }
 }

@@ -24,8 +24,6 @@ pub(crate) struct WorldSettings {
     /// Whether producer state expires within the run. A batch that arrives after the expiry counts
     /// as new (as in KAFKA-7190), so no Produce request may arrive after its sender abandoned it.
     pub(crate) forgets_producers: bool,
-    /// Whether transactional ids expire within the run.
-    pub(crate) forgets_ids: bool,
     /// Whether clients send FindCoordinator for groups. `__consumer_offsets` does not exist until
     /// they do.
     pub(crate) finds_groups: bool,

@@ -278,7 +278,7 @@ impl Env {
     }
 
     /// Records that `transaction.version` may have this level from now on.
-    pub fn note_level(&mut self, level: i16) {
+    pub(crate) fn note_level(&mut self, level: i16) {
         self.history.push(self.now_us, 0, Event::Level { level });
     }
 }

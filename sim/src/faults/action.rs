@@ -95,7 +95,7 @@ impl Action {
 
 /// A topic whose partition leaders a scenario can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MovedTopic {
+pub(crate) enum MovedTopic {
     /// The topic that the clients use.
     Records,
     /// `__transaction_state`.
@@ -107,7 +107,7 @@ pub enum MovedTopic {
 impl MovedTopic {
     /// Returns the topic name.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Records => crate::requests::TOPIC,
             Self::Transactions => verdict_core::types::TRANSACTION_STATE_TOPIC,

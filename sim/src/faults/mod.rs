@@ -4,14 +4,15 @@
 //! and [`scripted`] fires an [`Action`] at its trigger.
 
 pub(crate) mod action;
-pub(crate) mod choices;
+pub mod choices;
 pub(crate) mod event_log;
 pub(crate) mod pacing;
 pub(crate) mod profile;
 pub(crate) mod scripted;
 
-pub(crate) use verdict_faults::Fault;
+pub use verdict_faults::Fault;
 
 pub(crate) use self::action::Action;
 pub(crate) use self::pacing::Pacing;
 pub use self::profile::FaultProfile;
+pub use self::scripted::ScriptedFaults;

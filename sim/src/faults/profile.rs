@@ -38,7 +38,7 @@ impl FaultProfile {
     }
 
     /// Also draws a subset of the inter-broker faults.
-    pub fn draw_between_brokers(&mut self, choices: &mut impl Choices) {
+    pub(crate) fn draw_between_brokers(&mut self, choices: &mut impl Choices) {
         for &fault in Fault::ALL.iter().filter(|fault| fault.row().rate.is_clustered) {
             // Enable leader changes more often, because a cluster without them tests little.
             let odds = if fault == Fault::MoveLeader { 4 } else { 2 };
@@ -50,7 +50,7 @@ impl FaultProfile {
 
     /// Returns the rate of a fault, per 10,000.
     #[must_use]
-    pub(crate) const fn rate_of(&self, fault: Fault) -> u32 {
+    pub const fn rate_of(&self, fault: Fault) -> u32 {
         if self.suspends_outages && fault.row().rate.starts_outage {
             0
         } else {
@@ -67,13 +67,13 @@ impl FaultProfile {
     }
 
     /// Sets the rate of a fault, per 10,000.
-    pub(crate) const fn set_rate(&mut self, fault: Fault, rate: u32) {
+    pub const fn set_rate(&mut self, fault: Fault, rate: u32) {
         self.rates[fault as usize] = rate;
     }
 
     /// Multiplies the per-operation rates by `times`, to compensate for a world with fewer
     /// operations.
-    pub fn intensify(&mut self, times: u32) {
+    pub(crate) fn intensify(&mut self, times: u32) {
         for &fault in Fault::ALL {
             let Some(most) = fault.row().rate.most_scaled else { continue };
             let rate = self.rates[fault as usize];

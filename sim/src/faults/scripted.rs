@@ -55,8 +55,7 @@ impl ServiceStep {
     }
 }
 
-/// The point at which a scripted fault fires. It has the variants of the
-/// [released type](crate::compat::scripted_faults::FaultTrigger), and the steps of services.
+/// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FaultTrigger {
     Mark(Mark),
@@ -234,7 +233,7 @@ impl FiredFault {
 
 /// The scripted faults of a world.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ScriptedFaults {
+pub struct ScriptedFaults {
     faults: Vec<ScriptedFault>,
     /// The faults that the world must apply after the current event.
     due: VecDeque<FiredFault>,

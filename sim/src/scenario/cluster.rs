@@ -175,13 +175,6 @@ impl ClusterSettings {
             properties.push(("sim.first.producer.epoch".to_owned(), epoch.to_string()));
         }
         properties.extend(checked_properties(entry)?);
-        // Triggers count bucket operations, so a file must keep the format for which it was written.
-        if self.has_bucket
-            && entry.broker != Some(BrokerProfile::Server)
-            && properties.iter().all(|(key, _)| key != "verdict.bucket.format")
-        {
-            properties.push(("verdict.bucket.format".to_owned(), "3".to_owned()));
-        }
         let legacy = entry.legacy_brokers.iter();
         let legacy =
             legacy.map(|broker| number(Some(broker), 0, 0..=self.brokers - 1).map(usize::from));
@@ -198,9 +191,9 @@ impl ClusterSettings {
             timeout_ms: self.longest_txn_ms,
             brokers: BrokerPlan {
                 count: self.brokers.into(),
-                of_old: legacy.collect::<ParseResult<_>>()?,
+                legacy: legacy.collect::<ParseResult<_>>()?,
                 first_leader: 0,
-                asked: entry.discover_leaders || self.has_bucket,
+                discovers_leaders: entry.discover_leaders || self.has_bucket,
                 bucket: self.has_bucket,
             },
             later_group_size: later_group_size.transpose()?,
@@ -236,7 +229,12 @@ pub(super) fn low_latency_properties() -> [(String, String); 2] {
 }
 
 fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, String>> {
-    let checked = entry.properties.iter().map(|(key, value)| {
+    // Saved files name older bucket formats, also for a restart, but brokers write only one.
+    let kept = entry
+        .properties
+        .iter()
+        .filter(|(key, _)| !key.get_ref().ends_with("verdict.bucket.format"));
+    let checked = kept.map(|(key, value)| {
         let value = match value {
             toml::Value::String(text) => text.clone(),
             toml::Value::Array(_) | toml::Value::Table(_) => {

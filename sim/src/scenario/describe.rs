@@ -39,8 +39,8 @@ pub(crate) fn describe(plan: &WorldPlan, driver: DriverFeatures) -> Table {
         .number("later_group_size", plan.later_group_size.unwrap_or(0), 0)
         .flag("late_groups", plan.late_groups)
         .number("brokers", brokers.count, 1)
-        .list("legacy_brokers", brokers.of_old.iter().map(|&broker| broker as i64))
-        .flag("discover_leaders", brokers.asked && !brokers.bucket)
+        .list("legacy_brokers", brokers.legacy.iter().map(|&broker| broker as i64))
+        .flag("discover_leaders", brokers.discovers_leaders && !brokers.bucket)
         .flag("bucket", brokers.bucket)
         .with("low_latency", config.shares_txn_syncs)
         .list("features", FEATURES.iter().filter(|row| features.contains(&row.1)).map(|row| row.0));

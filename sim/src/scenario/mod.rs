@@ -20,7 +20,7 @@ pub(crate) mod guarantees;
 mod invariants;
 mod members;
 mod outcome;
-pub(crate) mod play;
+pub mod play;
 pub(crate) mod random;
 pub mod recorded_run;
 pub(crate) mod runs;
@@ -49,9 +49,6 @@ use self::runs::Runs;
 use self::source::{ParseError, ParseResult};
 use self::step::Step;
 use self::topics::Topology;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::former_names::scenario::*;
 use crate::env::names::Names;
 use crate::env::observations::{CheckPoint, Observations};
 use crate::faults::scripted::{FaultTrigger, ScriptedFault};

@@ -89,7 +89,7 @@ impl RecordedRun {
     /// # Errors
     ///
     /// Returns a message if an entry of `choices` or `cuts` is invalid.
-    pub fn from_table(table: &RecordedTable) -> Result<Self, String> {
+    pub(crate) fn from_table(table: &RecordedTable) -> Result<Self, String> {
         let choices = ChoiceLog::from_texts(&table.choices).map_err(|error| error.to_string())?;
         let cuts = PlanRemovals::from_texts(&table.cuts).ok_or("invalid entry in recorded.cuts")?;
         Ok(Self { choices, cuts })
@@ -124,12 +124,8 @@ impl RecordedRun {
         let origin =
             seed.map_or_else(|| "a recorded run".to_owned(), |seed| format!("seed {seed}"));
         let plan = recorded_plan(&self.choices, &self.cuts);
-        // Programs read these names, so a released fault keeps the one that it had.
         let faults = plan.profile.enabled().map(|(fault, rate)| {
-            format!(
-                "{} {rate}",
-                crate::choices::Fault::of(fault).map_or(fault.name(), crate::choices::Fault::name)
-            )
+            format!("{} {rate}", fault.row().recorded_as.unwrap_or(fault.name()))
         });
         toml::to_string_pretty(&RecordedFile {
             title: format!("{origin}: found by {}", failure.source()),
@@ -151,7 +147,7 @@ impl RecordedRun {
     /// # Errors
     ///
     /// Fails if serialization fails.
-    pub fn to_kept_file(
+    pub(crate) fn to_kept_file(
         &self,
         kept: &Scenario,
         run: &RunResult,

@@ -97,7 +97,7 @@ impl Scenario {
             fault.nth += variant % window;
             variant /= window;
         }
-        let world = World::of_plan(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
+        let world = World::new(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
         let world = world.with_driver_features(self.driver_features);
         Ok(world.with_observations(self.observations.clone()))
     }

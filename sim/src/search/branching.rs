@@ -40,13 +40,13 @@ impl BranchedRun {
                 choices.record();
             }
             let plan = WorldPlan::draw(&mut choices, self.seed.given);
-            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
+            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
         })
     }
 
     /// Repeats the run and records its choices, so that it can be saved, replayed and shrunk.
     #[must_use]
-    pub fn record(&self) -> (RecordedRun, RunResult) {
+    pub(crate) fn record(&self) -> (RecordedRun, RunResult) {
         let mut run = self.run(true);
         let choices = run.recording.take().unwrap_or_default();
         (RecordedRun { choices, cuts: PlanRemovals::default() }, run)

@@ -7,7 +7,7 @@
 //! crashes and loses it.
 
 use crate::history::{Event, History, ObservedFetch, OpOutcome};
-use crate::oracles::{Oracle, check_history};
+use crate::oracles::{Oracle, assess_history};
 use crate::scenario::recorded_run::RecordedRun;
 use crate::trace::Trace;
 use crate::world::run::{RunResult, recorded_plan};
@@ -23,7 +23,7 @@ const SEEDS: u64 = 100;
 ///
 /// Returns a description of the defect that was not detected.
 pub fn check() -> Result<(RecordedRun, RunResult), String> {
-    if !check_history(&lost_record()).iter().any(|found| found.oracle == 1) {
+    if !assess_history(&lost_record()).violations.iter().any(|found| found.oracle == 1) {
         return Err(
             "O1 did not report a history in which an acknowledged record is missing".to_owned()
         );

@@ -21,8 +21,10 @@ pub const fn reached_by(mark: Mark) -> ReachedBy {
         Mark::OwnRecordsTooLarge => {
             ReachedBy::NoWorld("it indicates an error, and a run that hits it fails")
         }
-        #[allow(deprecated, reason = "`Mark::ALL` has it")]
-        Mark::ConnectionVerifiedByRetry => ReachedBy::NoWorld("it is deprecated"),
+        Mark::ConnectionVerifiedByRetry => ReachedBy::NoWorld("no code path has it"),
+        Mark::BucketFormatUpgraded => ReachedBy::NoWorld(
+            "no broker writes an older format; `older_bucket_is_upgraded_in_the_object_of_the_join` tests it",
+        ),
         Mark::ClientMuted => ReachedBy::NoWorld(
             "no simulated client sets a quota; `producer_over_its_quota_is_throttled_and_muted` tests it",
         ),

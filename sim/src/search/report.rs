@@ -8,11 +8,11 @@ use super::explore::ExplorationSummary;
 
 /// The number of seeds within which the nightly run must hit every mark that standard worlds can
 /// reach.
-pub const SEEDS_TO_HIT: u64 = 50_000;
+pub(crate) const SEEDS_TO_HIT: u64 = 50_000;
 
 /// Returns the names of the marks that should have been hit but were not.
 #[must_use]
-pub fn marks_due(summary: &ExplorationSummary) -> Vec<&'static str> {
+pub(crate) fn marks_due(summary: &ExplorationSummary) -> Vec<&'static str> {
     summary.marks_missed().map(Mark::name).collect()
 }
 

@@ -127,22 +127,6 @@ pub fn save_shrunk_to_marks(
     Ok(Some(shrunk))
 }
 
-/// Converts the recorded run in `file` to a scenario with the same failure or, if the run passes,
-/// with the same required marks. Saves it as `x.scenario.toml` for `x.toml` or `x.shrunk.toml`.
-///
-/// # Errors
-///
-/// Fails if no scenario with the same result is found within `limit`, or if a file cannot be read
-/// or written.
-pub fn save_scenario(file: &Path, limit: Duration) -> std::io::Result<PathBuf> {
-    let saved = Scenario::load(file).map_err(std::io::Error::other)?;
-    let recorded = saved.recorded.as_ref().ok_or(std::io::Error::other("not a recorded run"))?;
-    let path = scenario_name(file);
-    let conversion = Conversion { target: &path, title: None, limit };
-    conversion.of_runs(&saved, &[recorded])?;
-    Ok(path)
-}
-
 /// Returns `x.scenario.toml` for `x.toml`, `x.shrunk.toml` and `x.scenario.toml`.
 #[doc(hidden)]
 #[must_use]

@@ -7,9 +7,6 @@ pub(crate) mod timeline;
 use verdict_page::Timeline;
 
 use self::timeline::TimelineBuilder;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::former_names::trace::*;
 
 /// The trace of one run.
 #[derive(Clone, Debug)]
@@ -110,7 +107,7 @@ impl Trace {
     }
 
     /// Takes the timeline, if one was built.
-    pub fn take_story(&mut self) -> Option<Timeline> {
+    pub(crate) fn take_story(&mut self) -> Option<Timeline> {
         self.timeline.take().map(|builder| builder.end())
     }
 
@@ -131,13 +128,13 @@ impl Trace {
 
     /// Returns whether lines are printed or stored. Check this before formatting text.
     #[must_use]
-    pub const fn wants_lines(&self) -> bool {
+    pub(crate) const fn wants_lines(&self) -> bool {
         self.print || self.lines.is_some()
     }
 
     /// Returns whether file operations are traced.
     #[must_use]
-    pub fn wants_files(&self) -> bool {
+    pub(crate) fn wants_files(&self) -> bool {
         self.wants_lines() && self.detail == TraceDetail::Disk
     }
 
@@ -195,7 +192,7 @@ impl Trace {
     }
 
     /// Takes the stored lines.
-    pub fn take_lines(&mut self) -> Vec<String> {
+    pub(crate) fn take_lines(&mut self) -> Vec<String> {
         self.lines.take().unwrap_or_default()
     }
 
@@ -215,7 +212,7 @@ pub const fn mix(hash: u64, number: u64) -> u64 {
 
 /// Hashes bytes, eight at a time.
 #[must_use]
-pub fn hash_bytes(bytes: &[u8]) -> u64 {
+pub(crate) fn hash_bytes(bytes: &[u8]) -> u64 {
     let mut hash = bytes.len() as u64;
     let mut words = bytes.chunks_exact(8);
     for word in &mut words {

@@ -63,7 +63,7 @@ enum AuditStage {
 
 /// The client that sets up the topic and performs the final read.
 #[derive(Clone, Debug)]
-pub struct Auditor {
+pub(crate) struct Auditor {
     client: ClientId,
     parts: PartitionNumber,
     groups: u16,
@@ -93,7 +93,7 @@ impl Auditor {
 
     /// Creates an auditor for the given numbers of partitions and groups.
     #[must_use]
-    pub fn new(client: ClientId, parts: PartitionNumber, groups: u16) -> Self {
+    pub(crate) fn new(client: ClientId, parts: PartitionNumber, groups: u16) -> Self {
         Self {
             client,
             parts,
@@ -112,20 +112,20 @@ impl Auditor {
 
     /// Sets whether the last group has consuming members.
     #[must_use]
-    pub const fn with_pipeline(mut self, pipeline: bool) -> Self {
+    pub(crate) const fn with_pipeline(mut self, pipeline: bool) -> Self {
         self.pipeline = pipeline;
         self
     }
 
     /// Sets whether the offsets topic is left to be created by the first client that needs it.
     #[must_use]
-    pub const fn with_late_groups(mut self, late: bool) -> Self {
+    pub(crate) const fn with_late_groups(mut self, late: bool) -> Self {
         self.late_groups = late;
         self
     }
 
     /// Starts the final read.
-    pub fn audit(&mut self, env: &mut Env) {
+    pub(crate) fn audit(&mut self, env: &mut Env) {
         self.stage = AuditStage::Earliest { part: 0, committed: true };
         env.wake(self.client, env.now_us);
     }
@@ -140,7 +140,7 @@ impl Auditor {
 
     /// Returns the end offset of each partition as of the last read.
     #[must_use]
-    pub fn ends(&self) -> &[i64] {
+    pub(crate) fn ends(&self) -> &[i64] {
         &self.ends
     }
 

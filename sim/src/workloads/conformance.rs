@@ -11,7 +11,7 @@ use crate::workloads::{Role, Workload};
 
 /// Collects the responses for the conformance checks.
 #[derive(Clone, Debug)]
-pub struct ConformanceClient {
+pub(crate) struct ConformanceClient {
     /// The numbers of the checks to run.
     checks: Vec<u32>,
     responses: ChunkMap<(ConnId, u32), Response>,
@@ -22,7 +22,7 @@ pub struct ConformanceClient {
 impl ConformanceClient {
     /// Creates a client that runs the given checks.
     #[must_use]
-    pub const fn new(checks: Vec<u32>) -> Self {
+    pub(crate) const fn new(checks: Vec<u32>) -> Self {
         Self { checks, responses: ChunkMap::new(), closed: Vec::new() }
     }
 

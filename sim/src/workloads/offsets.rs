@@ -32,7 +32,7 @@ enum OffsetCall {
 
 /// A client that commits and fetches one group's offsets.
 #[derive(Clone, Debug)]
-pub struct OffsetClient {
+pub(crate) struct OffsetClient {
     client: ClientId,
     pub(crate) group: u16,
     /// Whether it commits offsets or only fetches them.
@@ -56,7 +56,7 @@ impl OffsetClient {
 
     /// Creates a client for the offsets of `group`.
     #[must_use]
-    pub fn new(client: ClientId, group: u16, commits: bool, parts: PartitionNumber) -> Self {
+    pub(crate) fn new(client: ClientId, group: u16, commits: bool, parts: PartitionNumber) -> Self {
         let session = ClientSession::new(client, 1);
         Self {
             client,

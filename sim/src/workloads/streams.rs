@@ -47,7 +47,7 @@ enum StreamsCall {
 
 /// A member of a streams group.
 #[derive(Clone, Debug)]
-pub struct StreamsMember {
+pub(crate) struct StreamsMember {
     client: ClientId,
     /// Its position among the group's members. The first is static, and two form a process.
     pub(crate) index: u8,

@@ -49,7 +49,7 @@ const MAX_RESTARTS: u32 = 8;
 
 /// A two-phase commit client.
 #[derive(Clone, Debug)]
-pub struct TwoPhaseClient {
+pub(crate) struct TwoPhaseClient {
     client: ClientId,
     /// The transactional ID and its number in the history.
     id: (String, u32),
@@ -76,7 +76,7 @@ impl TwoPhaseClient {
     /// Creates a client that runs one transaction for each planned decision, on the first `parts`
     /// partitions.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         client: ClientId,
         id: (String, u32),
         parts: PartitionNumber,
@@ -105,13 +105,13 @@ impl TwoPhaseClient {
 
     /// Sets the time at which the client starts, in microseconds.
     #[must_use]
-    pub const fn starting_at(mut self, us: u64) -> Self {
+    pub(crate) const fn starting_at(mut self, us: u64) -> Self {
         self.asleep_until_us = us;
         self
     }
 
     /// Starts the liveness check, in which one more transaction must commit.
-    pub fn start_liveness_check(&mut self, env: &mut Env) {
+    pub(crate) fn start_liveness_check(&mut self, env: &mut Env) {
         (self.checking_liveness, self.done) = (true, false);
         env.wake(self.client, env.now_us);
     }

@@ -24,7 +24,7 @@ pub(crate) mod plan;
 mod power_loss;
 mod progress;
 mod replacement;
-pub(crate) mod run;
+pub mod run;
 mod stepper;
 mod stuck;
 
@@ -36,7 +36,7 @@ use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
 use self::driver_features::DriverFeatures;
-pub(crate) use self::plan::WorldPlan;
+pub use self::plan::WorldPlan;
 pub use self::plan::broker_profile::BrokerProfile;
 pub use self::plan::removals::PlanRemovals;
 use self::plan::restart_config::{of_broker, restart_overrides};
@@ -44,11 +44,7 @@ pub use self::plan::size::{Seed, WorldOverrides, WorldSize};
 pub use self::plan::{BrokerPlan, SWEEP_MS, base_properties, broker_config};
 use self::replacement::Replacement;
 pub(crate) use self::stepper::CrashPoint;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::former_names::world::*;
-pub use crate::compat::world::*;
-pub use crate::env::Env;
+use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::disk::SimDisk;
@@ -160,7 +156,7 @@ impl World {
     /// # Errors
     ///
     /// Returns an error if the core rejects one of the plan's properties.
-    pub(crate) fn of_plan(
+    pub fn new(
         mut plan: WorldPlan,
         choices: ChoiceSource,
         trace: Trace,
@@ -171,7 +167,6 @@ impl World {
         let has_protections = plan.has_protections();
         let has_faults = plan.has_faults();
         let config = broker_config(&plan.properties)?;
-        let forgets_ids = config.transactional_id_expiration_ms < 60_000;
         let auditor = Auditor::new(0, plan.parts, plan.groups)
             .with_pipeline(plan.pipeline)
             .with_late_groups(plan.late_groups);
@@ -185,7 +180,6 @@ impl World {
         let settings = WorldSettings {
             parts: plan.parts,
             forgets_producers: plan.forgets_producers,
-            forgets_ids,
             finds_groups: plan.late_groups,
             loses_power: plan.loses_power,
             idle_factor: plan.idle_factor,

@@ -161,7 +161,7 @@ pub fn run_seed(seed: impl Into<Seed>, trace: Trace) -> RunResult {
     run_world(|| {
         let mut choices = ChoiceSource::seeded(number);
         let plan = WorldPlan::draw(&mut choices, given);
-        World::of_plan(plan, choices, trace, ScriptedFaults::default())
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
@@ -171,18 +171,18 @@ pub(crate) fn run_without_checks(seed: Seed) -> RunResult {
         let mut choices = ChoiceSource::seeded(seed.number);
         let mut plan = WorldPlan::draw(&mut choices, seed.given);
         plan.remove_checks();
-        World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
+        World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
     })
 }
 
 /// Runs one seed and records its choices.
 #[must_use]
-pub fn record_seed(seed: Seed, trace: Trace) -> RunResult {
+pub(crate) fn record_seed(seed: Seed, trace: Trace) -> RunResult {
     run_world(|| {
         let mut choices = ChoiceSource::seeded(seed.number);
         choices.record();
         let plan = WorldPlan::draw(&mut choices, seed.given);
-        World::of_plan(plan, choices, trace, ScriptedFaults::default())
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
@@ -193,7 +193,7 @@ pub fn run_recorded(recording: &ChoiceLog, cuts: &PlanRemovals, trace: Trace) ->
         let mut choices = ChoiceSource::recorded(recording);
         choices.record();
         let plan = WorldPlan::draw(&mut choices, WorldOverrides::default()).without(cuts);
-        World::of_plan(plan, choices, trace, ScriptedFaults::default())
+        World::new(plan, choices, trace, ScriptedFaults::default())
     })
 }
 
@@ -205,7 +205,7 @@ pub(crate) fn recorded_plan(recording: &ChoiceLog, cuts: &PlanRemovals) -> World
 
 /// Returns whether a seed generates a cluster, that is, several brokers or a bucket.
 #[must_use]
-pub fn has_several_brokers(seed: Seed) -> bool {
+pub(crate) fn has_several_brokers(seed: Seed) -> bool {
     let brokers = WorldPlan::draw(&mut ChoiceSource::seeded(seed.number), seed.given).brokers;
     brokers.count > 1 || brokers.bucket
 }
@@ -226,7 +226,7 @@ pub fn history_of(seed: impl Into<Seed>) -> Result<History, String> {
     let Seed { number, given } = seed.into();
     let mut choices = ChoiceSource::seeded(number);
     let plan = WorldPlan::draw(&mut choices, given);
-    let mut world = World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())?;
+    let mut world = World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())?;
     world.run();
     Ok(world.outcome().history)
 }

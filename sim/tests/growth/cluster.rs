@@ -63,7 +63,7 @@ impl Cluster {
             verdict_lease_ms: LEASE_MS,
             ..CONFIG.clone()
         };
-        let node = Node::in_bucket_with_locks(config, vec![format!("b{node_id}")]);
+        let node = Node::in_bucket(config, vec![format!("b{node_id}")]);
         self.members.insert(node_id, Member { node, files: InMemoryFiles::default() });
         self.inputs.push_back((node_id, Input::Start));
         self.inputs.extend(logins().map(|input| (node_id, input)));

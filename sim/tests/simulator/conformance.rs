@@ -1,14 +1,11 @@
 //! Runs the conformance and storage checks outside random worlds. The seeds vary their inputs.
 
-use verdict_sim::choices::ChoiceSource;
-use verdict_sim::clients::{Client, ConformanceClient};
-use verdict_sim::clients::{Producer, ProducerKind};
-use verdict_sim::env::scripted_faults::ScriptedFaults;
-use verdict_sim::explore::run_world;
+use verdict_sim::faults::ScriptedFaults;
+use verdict_sim::faults::choices::ChoiceSource;
 use verdict_sim::trace::Trace;
-use verdict_sim::world::{
-    FAULT_FREE_CHECKS, Plan, STATE_SURVIVES_CHECK, World, all_checks, base_properties,
-};
+use verdict_sim::world::run::run_world;
+use verdict_sim::world::{World, WorldPlan};
+use verdict_sim::{FAULT_FREE_CHECKS, STATE_SURVIVES_CHECK, all_checks};
 
 /// For the checks that hundreds of random worlds also run in `.ci/run sim`.
 const SEEDS_WITHOUT_OPTIMIZATION: u64 = 5;
@@ -16,8 +13,7 @@ const SEEDS_WITHOUT_OPTIMIZATION: u64 = 5;
 fn assert_passes(check: u32, seeds: u64) {
     for seed in 0..seeds {
         let run = run_world(|| {
-            let clients = vec![Client::Examiner(ConformanceClient::new(vec![check]))];
-            let plan = Plan { properties: base_properties(), clients, ..Plan::dull() };
+            let plan = WorldPlan::of_check(check);
             World::new(plan, ChoiceSource::seeded(seed), Trace::quiet(), ScriptedFaults::default())
         });
         if let Some(failure) = run.failure {
@@ -75,22 +71,6 @@ fn features_match_their_models() {
     assert_passes(STATE_SURVIVES_CHECK + 1, SEEDS_WITHOUT_OPTIMIZATION);
 }
 
-#[test]
-fn rejected_producer_is_excused_only_if_its_version_is_declared_unsupported() {
-    for is_declared in [true, false] {
-        let run = run_world(|| {
-            let producer =
-                Producer::new(1, ProducerKind::V2, Some(("id".into(), 1)), 10_000, Vec::new());
-            let clients =
-                vec![Client::Producer(Box::new(producer.with_unsupported_version(is_declared)))];
-            let mut plan = Plan { properties: base_properties(), clients, ..Plan::dull() };
-            plan.properties.push(("verdict.feature.transaction.version".into(), "1".into()));
-            World::new(plan, ChoiceSource::all_default(), Trace::quiet(), ScriptedFaults::default())
-        });
-        assert_eq!(run.failure.is_none(), is_declared, "{:?}", run.failure);
-    }
-}
-
 fn source_text(path: &std::path::Path) -> String {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.map(|entry| source_text(&entry.unwrap().path())).collect(),
@@ -108,10 +88,7 @@ fn simulator_sets_everything_that_the_server_sets_on_a_node() {
         .map(|(name, _)| format!("node.{name}("))
         .filter(|call| server.contains(call) && !simulator.contains(call))
         .collect();
-    // Only a test broker's hooks call the first two. Worlds draw the setting that the first suspends,
-    // and get real rejections. The third only selects a warning.
-    assert_eq!(
-        unused,
-        ["node.set_separate_syncs(", "node.on_produce_rejected(", "node.set_request_limit("]
-    );
+    // Only a test broker's hooks call these. Worlds draw the setting that the first suspends,
+    // and get real rejections.
+    assert_eq!(unused, ["node.set_separate_syncs(", "node.on_produce_rejected("]);
 }

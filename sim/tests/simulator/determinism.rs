@@ -3,8 +3,9 @@
 
 use std::process::{Command, Stdio};
 
-use verdict_sim::explore::{Exploration, explore, run_seed};
+use verdict_sim::search::explore::{Exploration, explore};
 use verdict_sim::trace::Trace;
+use verdict_sim::world::run::run_seed;
 
 const SEEDS: u64 = 20;
 

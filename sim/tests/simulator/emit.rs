@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use verdict_core::marks::Mark;
-use verdict_sim::choices::{Choice, Label};
-use verdict_sim::emit::{Goal, scenario_text};
-use verdict_sim::explore::{RunFailure, RunResult};
-use verdict_sim::save::Conversion;
+use verdict_sim::faults::choices::{Choice, Label};
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
-use verdict_sim::shrink::shrink_to_marks;
+use verdict_sim::search::emit::{Goal, scenario_text};
+use verdict_sim::search::save::Conversion;
+use verdict_sim::search::shrink::shrink_to_marks;
 use verdict_sim::trace::Trace;
+use verdict_sim::world::run::{RunFailure, RunResult};
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 /// Returns a shrunk run in which only faults with this label fire, and that hits `mark`.
@@ -19,18 +19,17 @@ fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
     let candidates = (0..200).map(|number| RecordedRun::of_seed(Seed { number, given }));
     let hits = |run: &RunResult| run.failure.is_none() && run.marks[mark as usize] > 0;
     let only_label = |(mut recorded, _): (RecordedRun, RunResult)| {
-        let streams: Vec<_> = recorded.choices.lanes().map(|(stream, _)| stream).collect();
+        let streams: Vec<_> = recorded.choices.streams().map(|(stream, _)| stream).collect();
         // A shadow recovery hits the marks of a crash.
         let is_other = |it: Label| (it.is_fault() || it == Label::Shadow) && it != label;
         for stream in streams.into_iter().filter(|it| is_other(it.0)) {
-            recorded.choices.set_lane(stream, Vec::<Choice>::new());
+            recorded.choices.set_stream(stream, Vec::<Choice>::new());
         }
         recorded
     };
     let mut runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
-    // The public labels do not include the newer faults, whose choices therefore remain.
     let has_only_label = |recorded: &RecordedRun| {
-        let own = recorded.choices.lanes().filter(|(stream, _)| stream.0 == label);
+        let own = recorded.choices.streams().filter(|(stream, _)| stream.0 == label);
         let fired = own.flat_map(|(_, choices)| choices).filter(|it| it.picked > 0).count();
         fired > 0 && fired == recorded.choices.faults()
     };
@@ -102,9 +101,10 @@ fn failure_that_no_scenario_has_is_an_error() {
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fixed() {
-    let (recorded, run) = verdict_sim::canary::failing_run();
+    let (recorded, run) = verdict_sim::search::canary::failing_run();
     let failure = run.failure.expect("the canary fails");
-    let shrunk = verdict_sim::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
+    let shrunk =
+        verdict_sim::search::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
     let text =
         scenario_text(&[&shrunk, &recorded], Goal::Failure(&failure), "t", &|| false).unwrap();
     assert!(text.lines().count() <= 40, "{text}");
@@ -127,8 +127,9 @@ fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fix
 fn scenario_for_a_stale_run_is_named_after_the_failure_that_was_found() {
     let target = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("stale-run.toml");
     let conversion = Conversion { target: &target, title: None, limit: Duration::MAX };
-    let (recorded, _) = verdict_sim::canary::failing_run();
-    let shrunk = verdict_sim::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
+    let (recorded, _) = verdict_sim::search::canary::failing_run();
+    let shrunk =
+        verdict_sim::search::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
     let failure = conversion.of_stale_run(&shrunk).unwrap().expect("the canary fails");
     let title = Scenario::load(&target).unwrap().title;
     assert!(title.starts_with('O') && failure.to_string().starts_with(title.trim_end_matches('…')));

@@ -1,6 +1,6 @@
 //! Tests the exhaustive search of the built-in world.
 
-use verdict_sim::event_orders::{SearchBound, TxnIdSharing, exhaust, run_schedule};
+use verdict_sim::search::event_orders::{SearchBound, TxnIdSharing, exhaust, run_schedule};
 use verdict_sim::trace::Trace;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests the text format of histories.
 
-use verdict_sim::explore::history_of;
 use verdict_sim::history::History;
+use verdict_sim::world::run::history_of;
 use verdict_sim::world::{Seed, WorldOverrides, WorldSize};
 
 #[test]

@@ -1,29 +1,29 @@
 //! Tests that the long and permanent faults take effect, and that the checks of the steady state
 //! can fail.
 
-use verdict_sim::choices::{ChoiceSource, Fault, FaultProfile};
-use verdict_sim::env::scripted_faults::ScriptedFaults;
-use verdict_sim::explore::{RunResult, run_world};
+use verdict_sim::faults::choices::ChoiceSource;
+use verdict_sim::faults::{Fault, FaultProfile, ScriptedFaults};
 use verdict_sim::trace::Trace;
-use verdict_sim::world::{Plan, World, WorldOverrides, WorldSize};
+use verdict_sim::world::run::{RunResult, run_world};
+use verdict_sim::world::{World, WorldOverrides, WorldPlan, WorldSize};
 
 /// Runs the first small world that `select` accepts, with only the given faults.
 fn run_first(
     bucket: bool,
     faults: &[(Fault, u32)],
-    select: impl Fn(&mut Plan) -> bool,
+    select: impl Fn(&mut WorldPlan) -> bool,
 ) -> RunResult {
     let given = WorldOverrides { size: Some(WorldSize::Small), os: None, bucket: Some(bucket) };
     let (mut plan, choices) = (0..1_000)
         .find_map(|seed| {
             let mut choices = ChoiceSource::seeded(seed);
-            let mut plan = Plan::draw(&mut choices, given);
+            let mut plan = WorldPlan::draw(&mut choices, given);
             (!plan.forgets_producers && select(&mut plan)).then_some((plan, choices))
         })
         .expect("some world is selected");
     plan.remove_checks();
     plan.profile = FaultProfile::no_faults();
-    faults.iter().for_each(|&(fault, rate)| plan.profile.set(fault, rate));
+    faults.iter().for_each(|&(fault, rate)| plan.profile.set_rate(fault, rate));
     run_world(|| World::new(plan, choices, Trace::kept(), ScriptedFaults::default()))
 }
 
@@ -36,8 +36,7 @@ fn assert_passes_with(run: &RunResult, text: &str) {
 fn run_days(key: &str, value: &str) -> RunResult {
     run_first(false, &[(Fault::DaysPass, 1)], |plan| {
         plan.properties.push((key.to_owned(), value.to_owned()));
-        let has_ids = plan.clients.iter().any(|client| client.transactional_id().is_some());
-        plan.profile.rate(Fault::DaysPass) > 0 && plan.pipeline && has_ids
+        plan.profile.rate_of(Fault::DaysPass) > 0 && plan.pipeline && plan.has_transactional_ids()
     })
 }
 
@@ -48,7 +47,7 @@ fn assert_fails_with(run: &RunResult, text: &str) {
 
 #[test]
 fn clients_recover_from_a_long_outage() {
-    let run = run_first(false, &[(Fault::Crash, 1), (Fault::LongOutage, 10_000)], |plan| {
+    let run = run_first(false, &[(Fault::CrashBroker, 1), (Fault::LongOutage, 10_000)], |plan| {
         // Crashes become frequent only with the workload. Earlier ones could use up its time.
         plan.intensity = 200;
         plan.size() > 150
@@ -58,7 +57,7 @@ fn clients_recover_from_a_long_outage() {
 
 #[test]
 fn cluster_makes_progress_despite_a_permanent_fault() {
-    let faults = [(Fault::Permanent, 10_000), (Fault::LeakCheck, 1)];
+    let faults = [(Fault::PermanentFault, 10_000), (Fault::LeakCheck, 1)];
     assert_passes_with(
         &run_first(true, &faults, |plan| plan.brokers.count == 3),
         "for the rest of the run",

@@ -2,7 +2,7 @@
 //!
 //! `VERDICT_MUTANT_SEEDS` sets the number of seeds. The default is small enough for every test run.
 
-use verdict_sim::explore::{Exploration, explore};
+use verdict_sim::search::explore::{Exploration, explore};
 
 #[test]
 #[allow(

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use verdict_page::{DeliveryStatus, StepKind, Timeline, TimelineStep};
-use verdict_sim::explore::RunResult;
 use verdict_sim::scenario::Scenario;
+use verdict_sim::search::{canary, page};
 use verdict_sim::trace::Trace;
-use verdict_sim::{canary, page};
+use verdict_sim::world::run::RunResult;
 
 fn replayed(name: &str) -> Timeline {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");

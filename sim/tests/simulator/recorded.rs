@@ -1,10 +1,10 @@
 //! Tests that a recorded run replays exactly like its seed.
 
-use verdict_sim::canary;
-use verdict_sim::explore::run_seed;
 use verdict_sim::scenario::Scenario;
 use verdict_sim::scenario::recorded_run::RecordedRun;
+use verdict_sim::search::canary;
 use verdict_sim::trace::Trace;
+use verdict_sim::world::run::run_seed;
 
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]

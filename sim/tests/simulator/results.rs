@@ -179,7 +179,7 @@ fn file_name_stays_text_in_xml() {
     let dir = WorkDir::new("markup");
     dir.run(&["replay", "\"><b>&\u{1}.toml"]);
     assert_eq!(dir.elements(), ["testcase", "failure"]);
-    assert!(dir.xml().contains("name=\"&quot;&gt;&lt;b&gt;&amp;\u{fffd}.toml\""), "{}", dir.xml());
+    assert!(dir.xml().contains("name=\"&quot;&gt;&lt;b&gt;&amp;\\u{1}.toml\""), "{}", dir.xml());
 }
 
 #[test]

@@ -128,18 +128,6 @@ const FORMER_KEYWORDS: [[&str; 3]; 5] = [
 ];
 
 #[test]
-fn manual_lists_every_former_scenario_keyword() {
-    // The manual refers to the source for the names of marks.
-    let keywords = FORMER_KEYWORDS.iter().filter(|[_, current, _]| !current.contains('.'));
-    let names: Vec<_> = keywords
-        .map(|[_, current, former]| {
-            verdict_manual_tables::former_name(current.trim(), former.trim())
-        })
-        .collect();
-    verdict_manual_tables::check("compatibility.md", "former scenario keywords", &names.join(", "));
-}
-
-#[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]
 fn former_scenario_keywords_describe_the_same_run() {
     let texts: Vec<String> = files("scenarios")
@@ -153,6 +141,17 @@ fn former_scenario_keywords_describe_the_same_run() {
         let text = texts.iter().find(|text| text.contains(&current));
         let text = text.unwrap_or_else(|| panic!("no scenario uses {current}"));
         assert_eq!(hash(text), hash(&text.replace(&current, &former)), "{former}");
+    }
+}
+
+/// These are unedited files of those releases.
+#[test]
+fn scenarios_of_earlier_releases_load_and_find_no_violation() {
+    let older = files("sim/tests/simulator/older-scenarios");
+    assert!(!older.is_empty());
+    for path in older {
+        let scenario = Scenario::load(&path).unwrap();
+        assert_eq!(scenario.run(Trace::quiet()).failure, None, "{path:?}");
     }
 }
 

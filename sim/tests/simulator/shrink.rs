@@ -3,11 +3,11 @@
 use std::cell::Cell;
 
 use verdict_core::marks::Mark;
-use verdict_sim::canary::failing_run;
-use verdict_sim::explore::RunFailure;
 use verdict_sim::scenario::recorded_run::RecordedRun;
-use verdict_sim::shrink::{shrink_to_marks_until, shrink_until};
+use verdict_sim::search::canary::failing_run;
+use verdict_sim::search::shrink::{shrink_to_marks_until, shrink_until};
 use verdict_sim::trace::Trace;
+use verdict_sim::world::run::RunFailure;
 
 #[test]
 #[ignore = "slow without optimization; `.ci/run sim` runs it"]

@@ -218,10 +218,6 @@ fn check_broker_change(
     broker
         .check_dynamic(name.is_empty(), set, after)
         .map_err(ConfigResourceError::invalid_request)?;
-    if name.is_empty() {
-        set.iter()
-            .try_for_each(|(name, value)| broker.meta.check_all_brokers_apply(name, value))?;
-    }
     if !name.is_empty() && set.contains_key("min.insync.replicas") {
         let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
         return Err(ConfigResourceError {

@@ -88,7 +88,7 @@ pub(crate) fn heartbeat(
             .as_ref()
             .is_none_or(|it| it.may(Operation::Describe, AclResource::topic(topic.as_str())))
     };
-    coordinator.consumer_heartbeat_as(now, context.id, &beat, &may_describe);
+    coordinator.consumer_heartbeat(now, context.id, &beat, &may_describe);
     Handled::Waiting(DelayedRequest::ConsumerGroupHeartbeat)
 }
 

@@ -16,7 +16,7 @@ use crate::api::context::RequestContext;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::error_response::reject;
 use crate::api::state::ApiBroker;
-use crate::cluster::peer_protocol::{CREATE_TAG, CREATED_TAG};
+use crate::cluster::peer_protocol::PeerField;
 use crate::codec::STRING_BYTES_MAX;
 use crate::error::ErrorCode;
 use crate::share::{
@@ -26,19 +26,18 @@ use crate::types::PartitionId;
 use crate::wire::{self, Request, Response};
 
 fn created_field(created_ms: i64) -> RawTaggedField {
-    RawTaggedField { tag: CREATED_TAG, data: created_ms.to_be_bytes().to_vec().into() }
+    PeerField::Created.with(created_ms.to_be_bytes().to_vec())
 }
 
 fn asks_for_creation(request: &Request) -> bool {
     let Request::ReadShareGroupState(data) = request else { return false };
-    let partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.flat_map(|it| &it._unknown_tagged_fields).any(|field| field.tag == CREATED_TAG)
+    let mut partitions = data.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|it| PeerField::Created.is_in(&it._unknown_tagged_fields))
 }
 
-/// Returns the time in [`CREATED_TAG`].
+/// Returns the time in [`PeerField::Created`].
 pub(super) fn created_ms(fields: &[RawTaggedField]) -> Option<i64> {
-    let field = fields.iter().find(|field| field.tag == CREATED_TAG)?;
-    Some(i64::from_be_bytes(field.data[..].try_into().ok()?))
+    PeerField::Created.find_array(fields).map(i64::from_be_bytes)
 }
 
 /// Builds the request for one operation, and returns it with its version.
@@ -53,7 +52,6 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
             Request::$api($module::$data { group_id, topics, ..Default::default() })
         }};
     }
-    let flag = |tag| Some(RawTaggedField { tag, data: bytes::Bytes::new() });
     let built = match operation {
         StateOperation::Initialize { state_epoch, start } => one!(
             InitializeShareGroupState,
@@ -66,14 +64,14 @@ pub(super) fn request(key: &ShareKey, operation: StateOperation) -> (i16, Reques
             initialize,
             InitializeShareGroupStateRequestData,
             InitializeStateData { state_epoch, start_offset: start },
-            flag(CREATE_TAG)
+            Some(PeerField::Create.empty())
         ),
         StateOperation::Read { leader_epoch } => one!(
             ReadShareGroupState,
             read,
             ReadShareGroupStateRequestData,
             ReadStateData { leader_epoch },
-            flag(CREATED_TAG)
+            Some(PeerField::Created.empty())
         ),
         StateOperation::Summarize | StateOperation::Snapshot => one!(
             ReadShareGroupStateSummary,
@@ -152,7 +150,7 @@ fn parts(request: &Request) -> Vec<Part> {
             let start = part.start_offset;
             if state_epoch < -1 || start < -1 {
                 None
-            } else if part._unknown_tagged_fields.iter().any(|field| field.tag == CREATE_TAG) {
+            } else if PeerField::Create.is_in(&part._unknown_tagged_fields) {
                 Some(StateOperation::Create { state_epoch, start })
             } else {
                 Some(StateOperation::Initialize { state_epoch, start })

@@ -59,7 +59,7 @@ fn restored_state(backups: &mut TestBackups, config: StoreConfig) -> ModelState 
 /// state before or after it.
 fn assert_backup_survives(change: impl Fn(&mut World, PartitionId)) {
     let mut has_retried = false;
-    for config in [CONFIG, StoreConfig { place_bytes_min: 100, ..CONFIG }] {
+    for config in [CONFIG, StoreConfig { direct_write_bytes_min: 100, ..CONFIG }] {
         for change_at in 0.. {
             let ((mut world, id), mut backups) = (filled(config), TestBackups::default());
             let (before, mut ops) = (world.confirmed.clone(), 0);
@@ -134,7 +134,7 @@ fn backup_survives_reuse_of_the_journal() {
 
 #[test]
 fn backup_survives_a_checkpoint_that_ends_direct_writes() {
-    let config = StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 20, ..CONFIG };
+    let config = StoreConfig { direct_write_bytes_min: 200, journal_bytes: 1 << 20, ..CONFIG };
     for change_at in 0..12 {
         let ((mut world, id), mut backups) = (filled(config), TestBackups::default());
         let (before, mut ops) = (world.confirmed.clone(), 0);
@@ -282,7 +282,7 @@ fn truncated_journal_fails_the_backup() {
 
 #[test]
 fn segment_deleted_since_the_checkpoint_is_not_needed_for_later_direct_writes() {
-    let config = StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG };
+    let config = StoreConfig { direct_write_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG };
     let (mut world, mut backups) = (World::new(config), TestBackups::default());
     let id = world.create(1, "a");
     fill(&mut world, id, 1, 1);

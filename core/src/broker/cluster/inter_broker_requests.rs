@@ -14,7 +14,7 @@ use kacrab_protocol::tagged::RawTaggedField;
 use verdict_collections::ChunkMap;
 
 use crate::broker::VerifyRequest;
-use crate::cluster::peer_protocol::{LEADER_EPOCH_TAG, ORIGIN_TAG, REPLICA_TAG, TOPIC_ID_TAG};
+use crate::cluster::peer_protocol::PeerField;
 use crate::metadata::MetadataImage;
 use crate::txn::MarkerToken;
 use crate::types::{TopicId, TopicPartition, TxnDecision, TxnMarker};
@@ -25,11 +25,11 @@ pub(super) const MARKERS_V2: i16 = 2;
 pub(super) const MARKERS_V1: i16 = 1;
 
 pub(crate) fn replica_field() -> RawTaggedField {
-    RawTaggedField { tag: REPLICA_TAG, data: bytes::Bytes::new() }
+    PeerField::Replica.empty()
 }
 
 pub(crate) fn is_from_replica(request: &DescribeProducersRequestData) -> bool {
-    request._unknown_tagged_fields.iter().any(|field| field.tag == REPLICA_TAG)
+    PeerField::Replica.is_in(&request._unknown_tagged_fields)
 }
 
 /// Lets a leader recognize a marker request that its sender has given up. The order of connections
@@ -45,23 +45,20 @@ pub(crate) struct MarkerOrigin {
 impl MarkerOrigin {
     /// Returns `None` for a request of an operator or of an earlier release.
     pub(crate) fn of(request: &WriteTxnMarkersRequestData) -> Option<Self> {
-        let both = u128::from_be_bytes(tagged(&request._unknown_tagged_fields, ORIGIN_TAG)?);
+        let both =
+            u128::from_be_bytes(PeerField::Origin.find_array(&request._unknown_tagged_fields)?);
         Some(Self { process: (both >> 64) as u64, generation: both as u64 })
     }
 
     fn field(self) -> RawTaggedField {
         let data = [self.process.to_be_bytes(), self.generation.to_be_bytes()].concat();
-        RawTaggedField { tag: ORIGIN_TAG, data: data.into() }
+        PeerField::Origin.with(data)
     }
 }
 
 /// Returns the leader epoch for which a coordinator has sent a marker.
 pub(crate) fn marker_leader_epoch(marker: &WritableTxnMarker) -> Option<i32> {
-    tagged(&marker._unknown_tagged_fields, LEADER_EPOCH_TAG).map(i32::from_be_bytes)
-}
-
-fn tagged<const N: usize>(fields: &[RawTaggedField], tag: u32) -> Option<[u8; N]> {
-    fields.iter().find(|field| field.tag == tag)?.data[..].try_into().ok()
+    PeerField::LeaderEpoch.find_array(&marker._unknown_tagged_fields).map(i32::from_be_bytes)
 }
 
 /// A marker for a partition that another broker leads.
@@ -74,16 +71,15 @@ pub(super) struct PeerMarker {
 }
 
 fn topic_id_field(id: TopicId) -> RawTaggedField {
-    RawTaggedField { tag: TOPIC_ID_TAG, data: id.0.to_be_bytes().to_vec().into() }
+    PeerField::TopicId.with(id.0.to_be_bytes().to_vec())
 }
 
 /// Returns whether the leader and this broker know different topics under one name, because the
 /// topic was created again and one of them lags.
 pub(crate) fn names_another_topic(meta: &MetadataImage, topic: &AddPartitionsToTxnTopic) -> bool {
-    let theirs = topic._unknown_tagged_fields.iter().find(|field| field.tag == TOPIC_ID_TAG);
+    let theirs = PeerField::TopicId.find(&topic._unknown_tagged_fields);
     theirs.is_some_and(|theirs| {
-        meta.topic(topic.name.as_str())
-            .is_some_and(|ours| topic_id_field(ours.id).data != theirs.data)
+        meta.topic(topic.name.as_str()).is_some_and(|ours| ours.id.0.to_be_bytes() != theirs)
     })
 }
 
@@ -129,10 +125,9 @@ pub(super) fn markers_request(
                 partition_indexes: alloc::vec![to.partition],
                 ..Default::default()
             }],
-            _unknown_tagged_fields: alloc::vec![RawTaggedField {
-                tag: LEADER_EPOCH_TAG,
-                data: leader_epoch.to_be_bytes().to_vec().into(),
-            }],
+            _unknown_tagged_fields: alloc::vec![
+                PeerField::LeaderEpoch.with(leader_epoch.to_be_bytes().to_vec())
+            ],
         });
     WriteTxnMarkersRequestData {
         markers: markers.collect(),

@@ -49,10 +49,8 @@ impl<A> Broker<A> {
     pub(crate) fn clustered(config: BrokerConfig, api: A) -> Self {
         // Disable direct segment writes. Becoming leader replaces a log's files, and that has not
         // been shown to be safe while the journal references positions in them.
-        let config = BrokerConfig { verdict_place_bytes: i64::MAX, ..config };
-        let mut broker = Self::new(config, api);
-        broker.mode = BrokerMode::ExternalMetadata;
-        broker.txn.may_be_replaced();
+        let config = BrokerConfig { verdict_direct_write_bytes: i64::MAX, ..config };
+        let mut broker = Self::in_mode(config, BrokerMode::ExternalMetadata, api);
         broker.meta.set_nodes(BTreeSet::from([broker.config.node_id]));
         broker
     }
@@ -119,7 +117,6 @@ impl<A> Broker<A> {
             MembershipEvent::Assigned(id, nodes) => {
                 self.cluster.placement.assign(id, nodes);
             }
-            MembershipEvent::OldestBroker(oldest) => self.meta.oldest_broker = oldest,
             MembershipEvent::Racks(racks) => self.cluster.placement.set_racks(racks),
             MembershipEvent::BatchesLocated(locations) => {
                 self.cluster.locations.insert(locations, &self.config, &self.cluster.placement);

@@ -444,7 +444,10 @@ mod tests {
     #[test]
     fn every_rejected_marker_request_in_flight_falls_back() {
         let mut peers = PeerRequests::default();
-        let txn = TxnCoordinator::new(crate::txn::TxnConfig::default());
+        let txn = TxnCoordinator::for_deployment(
+            crate::txn::TxnConfig::default(),
+            crate::txn::Deployment::SingleNode,
+        );
         for sent in [peers.send_markers(2, Vec::new()), peers.send_markers(2, Vec::new())] {
             let ClusterOutput::Request { id, .. } = sent else { panic!("expected a request") };
             let rejected = Err(PeerError::UnsupportedVersion);

@@ -2,7 +2,7 @@
 //!
 //! After any result other than `Done`, the object is read back. This writer's nonce means that the
 //! PUT succeeded, and another nonce means that another writer won. If the object is absent, the
-//! same bytes are sent again. An object with a wrong checksum is read once more, because it may be this
+//! same bytes are sent again. An object with a wrong checksum is read until two reads agree, because it may be this
 //! writer's own.
 
 use alloc::string::String;
@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::cluster::Backoff;
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::ObjectHeader;
@@ -23,7 +24,7 @@ pub(crate) struct ConditionalPut {
     data: Vec<Bytes>,
     nonce: u128,
     verify_by_get: bool,
-    had_bad_read: bool,
+    bad_reads: BadReads,
     backoff: Backoff,
 }
 
@@ -49,7 +50,7 @@ impl ConditionalPut {
             data,
             nonce,
             verify_by_get: false,
-            had_bad_read: false,
+            bad_reads: BadReads::default(),
             backoff: Backoff::default(),
         }
     }
@@ -81,11 +82,12 @@ impl ConditionalPut {
             (true, Ok(BucketOutcome::Bytes(bytes))) => {
                 return match envelope::unpack(&bytes) {
                     Ok((header, _)) if header.nonce == self.nonce => PutStep::Won,
-                    Err(_) if !self.had_bad_read => {
-                        self.had_bad_read = true;
-                        PutStep::Op(self.op())
-                    }
-                    _ => PutStep::Lost(bytes),
+                    Ok(_) => PutStep::Lost(bytes),
+                    Err(_) => match self.bad_reads.add(ReadDigest::of(Some(&bytes))) {
+                        Agreement::Confirmed => PutStep::Lost(bytes),
+                        Agreement::ReadAgain => PutStep::Op(self.op()),
+                        Agreement::Unstable => PutStep::RetryAt(self.backoff.next(now)),
+                    },
                 };
             }
             (true, Ok(_)) => self.verify_by_get = false,
@@ -140,11 +142,16 @@ mod tests {
     }
 
     #[test]
-    fn bad_read_of_the_own_object_does_not_lose_the_put() {
+    fn differing_bad_reads_of_the_own_object_do_not_lose_the_put() {
         let mut put = new_put();
         put.on_result(Timestamp(0), Ok(BucketOutcome::Exists));
-        let bad = Ok(BucketOutcome::Bytes(put.bytes().slice(1..)));
-        assert_eq!(put.on_result(Timestamp(0), bad), PutStep::Op(put.op()));
+        for read in 1..=10 {
+            let bad = Ok(BucketOutcome::Bytes(put.bytes().slice(read..)));
+            match put.on_result(Timestamp(0), bad) {
+                PutStep::RetryAt(at) => assert!(read % 5 == 0 && at > Timestamp(0)),
+                step => assert_eq!((read % 5 == 0, step), (false, PutStep::Op(put.op()))),
+            }
+        }
         let good = Ok(BucketOutcome::Bytes(put.bytes()));
         assert_eq!(put.on_result(Timestamp(0), good), PutStep::Won);
     }

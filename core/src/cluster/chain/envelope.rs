@@ -27,11 +27,9 @@ pub(crate) enum BucketObjectKind {
     Seal = 2,
     /// Metadata entries.
     Metadata = 3,
-    /// A checkpoint in format 1.
-    CheckpointV1 = 4,
     /// An object for probing the bucket.
     Probe = 5,
-    /// A checkpoint of a journal below some object number.
+    /// A checkpoint of a journal below some object number, in format 2.
     Checkpoint = 6,
     /// A log state snapshot.
     LogState = 7,
@@ -113,7 +111,6 @@ pub(crate) fn unpack(bytes: &Bytes) -> Result<(ObjectHeader, Bytes), ObjectError
         1 => BucketObjectKind::Journal,
         2 => BucketObjectKind::Seal,
         3 => BucketObjectKind::Metadata,
-        4 => BucketObjectKind::CheckpointV1,
         5 => BucketObjectKind::Probe,
         6 => BucketObjectKind::Checkpoint,
         7 => BucketObjectKind::LogState,

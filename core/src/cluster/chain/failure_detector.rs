@@ -15,6 +15,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
@@ -87,8 +88,8 @@ pub(crate) struct FailureDetector {
     grace_until: Timestamp,
     step: DetectorStep,
     is_waiting: bool,
-    /// Whether the last operation read an object with a wrong checksum, and is being repeated.
-    is_second_read: bool,
+    /// The reads of the current step that had a wrong checksum.
+    bad_reads: BadReads,
     /// The start time of the last operation, unless the monotonic clock may have stopped since.
     sent_at: Option<Timestamp>,
     next_at: Timestamp,
@@ -113,7 +114,7 @@ impl FailureDetector {
             grace_until: Timestamp::default(),
             step: DetectorStep::Listing,
             is_waiting: false,
-            is_second_read: false,
+            bad_reads: BadReads::default(),
             sent_at: None,
             next_at: Timestamp::default(),
             backoff: Backoff::default(),
@@ -215,19 +216,24 @@ impl FailureDetector {
             return None;
         }
         let Ok(outcome) = result else {
-            self.next_at = self.backoff.next(now);
-            self.grace_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
+            self.back_off(now);
             return None;
         };
-        self.backoff = Backoff::default();
-        let reads_object =
-            matches!(self.step, DetectorStep::LookingPastGap(_) | DetectorStep::CheckingLastObject);
-        let is_bad_read = reads_object
-            && matches!(&outcome, BucketOutcome::Bytes(bytes) if envelope::unpack(bytes).is_err());
-        self.is_second_read = is_bad_read && !self.is_second_read;
-        if self.is_second_read {
-            return None;
+        if matches!(self.step, DetectorStep::LookingPastGap(_) | DetectorStep::CheckingLastObject)
+            && let BucketOutcome::Bytes(bytes) = &outcome
+            && envelope::unpack(bytes).is_err()
+        {
+            match self.bad_reads.add(ReadDigest::of(Some(bytes))) {
+                Agreement::Confirmed => {}
+                Agreement::ReadAgain => return None,
+                Agreement::Unstable => {
+                    self.back_off(now);
+                    return None;
+                }
+            }
         }
+        self.bad_reads = BadReads::default();
+        self.backoff = Backoff::default();
         match (&self.step, outcome) {
             (DetectorStep::Probing(_), BucketOutcome::Absent) => self.wait(now),
             // An idle broker may write just after one check and again just before the next.
@@ -260,6 +266,11 @@ impl FailureDetector {
             }
         }
         matches!(self.step, DetectorStep::Sealed).then_some(self.end)
+    }
+
+    fn back_off(&mut self, now: Timestamp) {
+        self.next_at = self.backoff.next(now);
+        self.grace_until = self.next_at.after_ms(2 * self.next_at.ms_since(now));
     }
 
     /// Notes that the operation in flight may have taken longer than the monotonic clock shows.

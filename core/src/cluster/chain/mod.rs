@@ -1,9 +1,9 @@
 //! Chains: sequences of numbered objects, each written once with a conditional PUT. This module
 //! writes, monitors and seals them.
 
-pub(super) mod changes;
+pub(crate) mod changes;
 pub(super) mod conditional_put;
-pub(super) mod envelope;
-pub(super) mod evidence;
+pub(crate) mod envelope;
+pub(crate) mod evidence;
 pub(super) mod failure_detector;
-pub(super) mod journal;
+pub(crate) mod journal;

@@ -2,7 +2,7 @@
 //! number, which keeps the journal short and takeovers cheap.
 //!
 //! A log with a large enough tail is flushed to remote segments; smaller tails are stored inline in
-//! the checkpoint. Small segments and log states go to shared objects if the bucket format has them.
+//! the checkpoint. Small segments and log states go to shared objects.
 //! The content is fixed when the checkpoint begins. The checkpoint object is
 //! written last, once every object that it references exists and everything that it covers is
 //! committed.
@@ -83,7 +83,7 @@ impl CheckpointContext<'_> {
     /// Returns the logs whose tails are flushed, each with whether it is too small for its own object.
     fn select_tails(&self, logs: &mut BucketLogImages) -> ChunkMap<Leadership, bool> {
         let policy = self.policy;
-        let is_small = |bytes| policy.may_share() && bytes < policy.own_object_bytes_min();
+        let is_small = |bytes| bytes < policy.own_object_bytes_min();
         let led = logs.iter_mut().filter(|(leadership, _)| self.led.contains(leadership));
         let mut all: Vec<_> =
             led.map(|(leadership, it)| (it.tail_bytes(), *leadership, it)).collect();
@@ -104,9 +104,8 @@ impl CheckpointContext<'_> {
             // A flush writes the whole log state, so a tail stays inline until that has cost half as much.
             let flush_bytes = policy.remote_segment_bytes_min().max(prefix.log_state.bytes() / 2);
             // A tail in a layer is written about once, so only its own size can justify a large state.
-            let is_small_for_state = policy.has_layers()
-                && prefix.log_state_ref.is_some()
-                && bytes < prefix.log_state.bytes();
+            let is_small_for_state =
+                prefix.log_state_ref.is_some() && bytes < prefix.log_state.bytes();
             if bytes > inline_budget
                 || (image.inlined_bytes >= flush_bytes && !is_small_for_state)
                 || image.has_outdated_producers
@@ -155,7 +154,7 @@ impl TailWriter<'_> {
             leadership,
             number,
             prefix.end,
-            policy.index_interval_bytes(),
+            Some(policy.index_interval_bytes()),
         );
         let deleted = image.deleted_tail_batches();
         let segment_ms = self.context.open.get(&id).map_or(i64::MAX, |log| log.config().segment_ms);
@@ -198,32 +197,20 @@ impl TailWriter<'_> {
             log_state.producers = stored.snapshot();
         }
         let log_state_ref = if log_state.bytes() > policy.inline_log_state_bytes_max() {
-            Some(self.write_state(leadership, number, &log_state))
+            Some(self.write_state(&log_state))
         } else {
             None
         };
         FlushedPrefix { segments, end: image.end(), log_state, log_state_ref, ..*prefix }
     }
 
-    fn write_state(
-        &mut self,
-        leadership: Leadership,
-        number: u64,
-        state: &LogStateSnapshot,
-    ) -> LogStateRef {
+    fn write_state(&mut self, state: &LogStateSnapshot) -> LogStateRef {
         let header =
             ObjectHeader { kind: BucketObjectKind::LogState, writer: Incarnation(0), nonce: 0 };
         let data = envelope::pack(header, state.encode_parts());
         let length = u32::try_from(data.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u32::MAX);
-        if self.context.policy.may_share() {
-            let location = self.states.add(self.last_shared_number, data);
-            return LogStateRef { key: location.object.key(), position: location.position, length };
-        }
-        let key = keys::log_state(leadership.partition, leadership.epoch, number);
-        let put = BucketOp::Create { key: key.clone(), data };
-        self.objects.add_written(&put, self.context.policy);
-        self.puts.push(put);
-        LogStateRef { key, position: 0, length }
+        let location = self.states.add(self.last_shared_number, data);
+        LogStateRef { key: location.object.key(), position: location.position, length }
     }
 }
 
@@ -251,7 +238,7 @@ impl BucketCheckpoint {
             puts: Vec::new(),
             objects: CheckpointObjects::default(),
         };
-        let mut encoder = CheckpointEncoder::new(policy.format);
+        let mut encoder = CheckpointEncoder::default();
         let mut flushed = Vec::new();
         let mut unneeded = Vec::new();
         let mut released = Vec::new();

@@ -12,11 +12,8 @@
 //! A segment without timestamps has its modification time in place of the offset
 //! ([`pack_offset_or_time`]).
 //!
-//! Format 3 has many more segments, so it stores their fields as zigzag varints, most of them as
+//! That is format 2, which is only read. Formats 3 and 4 have many more segments, so they store their fields as zigzag varints, most of them as
 //! differences (see `put_segment_v3`). The position u64 of the log state follows its length.
-//!
-//! Format 1 lacks the two lines between the segments and the tail. It stores the log state after
-//! the batches of each segment, and its length (u32) in place of the first timestamp.
 
 use alloc::vec::Vec;
 
@@ -30,7 +27,6 @@ use crate::cluster::batch_locations::BatchLocator;
 use crate::cluster::chain::changes::{put_batch, take_batch};
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::keys::SharedObjectId;
-use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{Incarnation, Leadership};
 use crate::codec::{
     RecordDecodeError, RecordReader, put_compact_length, put_compact_nullable_string,
@@ -77,10 +73,8 @@ impl PartKey {
 }
 
 /// An encoder for the content of a checkpoint.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CheckpointEncoder {
-    /// The kind of the object that must hold the content.
-    pub(crate) kind: BucketObjectKind,
     parts: Vec<Bytes>,
     open: BytesMut,
     /// The positions of the inline batches.
@@ -90,21 +84,8 @@ pub(crate) struct CheckpointEncoder {
 }
 
 impl CheckpointEncoder {
-    /// Creates an encoder for a bucket of the given format.
-    pub(crate) fn new(format: i16) -> Self {
-        let kind = if format > FORMAT_2 {
-            BucketObjectKind::CheckpointV3
-        } else {
-            BucketObjectKind::Checkpoint
-        };
-        Self {
-            kind,
-            parts: Vec::new(),
-            open: BytesMut::new(),
-            locator: BatchLocator::default(),
-            cuts: Vec::new(),
-        }
-    }
+    /// The kind of the object that must hold the content.
+    pub(crate) const KIND: BucketObjectKind = BucketObjectKind::CheckpointV3;
 
     pub(crate) fn put(
         &mut self,
@@ -122,19 +103,13 @@ impl CheckpointEncoder {
         open.put_i64(log_start);
         open.put_i64(prefix.clean_end);
         put_compact_length(open, prefix.segments.len());
-        let is_v3 = self.kind == BucketObjectKind::CheckpointV3;
         let mut previous = None;
         for segment in &prefix.segments {
             // One in 32 segments begins a part. That depends on its offset, so deleting segments moves no later cut.
             if segment.base.cast_unsigned().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59 == 0 {
                 self.cut(leadership, Section::Segments, segment.base, PART_BYTES_MIN);
             }
-            let open = &mut self.open;
-            if is_v3 {
-                put_segment_v3(open, segment, previous.replace(segment));
-            } else {
-                put_segment_v2(open, segment);
-            }
+            put_segment_v3(&mut self.open, segment, previous.replace(segment));
         }
         // A repack changes the segments of idle logs, and must not rewrite their large states.
         let has_large_state =
@@ -149,9 +124,7 @@ impl CheckpointEncoder {
         );
         if let Some(log_state_ref) = &prefix.log_state_ref {
             open.put_u32(log_state_ref.length);
-            if is_v3 {
-                open.put_u64(log_state_ref.position);
-            }
+            open.put_u64(log_state_ref.position);
         } else {
             let log_state = prefix.log_state.encode();
             open.put_u32(
@@ -193,18 +166,6 @@ impl CheckpointEncoder {
         self.parts.push(self.open.freeze());
         self.parts
     }
-}
-
-fn put_segment_v2(out: &mut BytesMut, segment: &RemoteSegment) {
-    assert!(segment.shared.is_none(), "a bucket of format 2 has no shared objects");
-    out.put_i64(segment.base);
-    out.put_i64(segment.end);
-    out.put_i32(segment.epoch);
-    out.put_u64(segment.number);
-    out.put_u64(segment.bytes);
-    out.put_i64(segment.first_timestamp);
-    out.put_i64(segment.max_timestamp.0);
-    out.put_i64(pack_offset_or_time(segment.max_timestamp.1, segment.modified_ms));
 }
 
 /// Returns the offset and the timestamp to which a segment's fields are relative.
@@ -315,19 +276,16 @@ pub(in crate::cluster) fn take_entry_head(
 ) -> Result<(Leadership, BucketLogImage), RecordDecodeError> {
     let leadership = take_leadership(reader)?;
     let log_start = reader.i64()?;
-    let prefix = decode_prefix(reader, leadership.partition, kind)?;
+    let prefix = decode_prefix(reader, kind)?;
     Ok((leadership, BucketLogImage { log_start, prefix, ..BucketLogImage::default() }))
 }
 
 fn decode_prefix(
     reader: &mut RecordReader<'_>,
-    id: PartitionId,
     kind: BucketObjectKind,
 ) -> Result<FlushedPrefix, RecordDecodeError> {
-    let is_format_1 = kind == BucketObjectKind::CheckpointV1;
     let is_v3 = kind == BucketObjectKind::CheckpointV3;
     let clean_end = reader.i64()?;
-    let mut log_state_bytes = 0;
     let mut previous = None;
     let segments = reader.compact_array(|reader| {
         if is_v3 {
@@ -340,16 +298,10 @@ fn decode_prefix(
         let epoch = reader.i32()?;
         let number = reader.i64()?.cast_unsigned();
         let bytes = reader.i64()?.cast_unsigned();
-        let first = if is_format_1 {
-            log_state_bytes = reader.i32()?.cast_unsigned();
-            None
-        } else {
-            Some(reader.i64()?)
-        };
+        let first_timestamp = reader.i64()?;
         let timestamp = reader.i64()?;
         let (offset, modified_ms) = unpack_offset_or_time(reader.i64()?);
         let max_timestamp = (timestamp, offset);
-        let first_timestamp = first.unwrap_or(max_timestamp.0);
         Ok(RemoteSegment {
             base,
             end,
@@ -363,21 +315,10 @@ fn decode_prefix(
             modified_ms,
         })
     })?;
+    let holes_end = reader.i64()?;
+    let end = reader.i64()?;
     let mut prefix =
-        FlushedPrefix { segments, clean_end, holes_end: clean_end, ..FlushedPrefix::default() };
-    if is_format_1 {
-        if let Some(last) = prefix.segments.last() {
-            prefix.end = last.end;
-            prefix.log_state_ref = Some(LogStateRef {
-                key: last.key(id),
-                position: last.bytes,
-                length: log_state_bytes,
-            });
-        }
-        return Ok(prefix);
-    }
-    prefix.holes_end = reader.i64()?;
-    prefix.end = reader.i64()?;
+        FlushedPrefix { segments, clean_end, holes_end, end, ..FlushedPrefix::default() };
     let key = reader.compact_nullable_string()?;
     let length = reader.i32()?.cast_unsigned();
     match key {
@@ -396,7 +337,7 @@ mod tests {
     use crate::batch::join;
     use crate::cluster::chain::changes::tests::batch;
 
-    fn assert_round_trip(format: i16, segments: &[RemoteSegment], position: u64) {
+    fn assert_round_trip(segments: &[RemoteSegment], position: u64) {
         let leadership = Leadership::new(PartitionId { topic_id: TopicId(5), partition: 2 }, 4);
         let log_state =
             LogStateSnapshot { leader_epochs: alloc::vec![(1, 3)], ..LogStateSnapshot::default() };
@@ -413,9 +354,9 @@ mod tests {
                 clean_end: 5,
                 holes_end: 7,
             };
-            let mut encoder = CheckpointEncoder::new(format);
+            let mut encoder = CheckpointEncoder::default();
             encoder.put(leadership, 4, &prefix, &[batch(9, b"x"), batch(10, &[1; 5_000])]);
-            let (kind, bytes) = (encoder.kind, join(&encoder.finish()));
+            let (kind, bytes) = (CheckpointEncoder::KIND, join(&encoder.finish()));
             let read = &decode(kind, &bytes).unwrap()[&leadership];
             assert_eq!((read.log_start, read.end(), &read.prefix), (4, 11, &prefix));
             for end in 1..300 {
@@ -438,7 +379,6 @@ mod tests {
             max_timestamp: (i64::MAX, 6),
             modified_ms: None,
         };
-        assert_round_trip(2, &[own], 0);
         let object = SharedObjectId { owner: Incarnation(8), number: 300 };
         let shared = RemoteSegment {
             base: 7,
@@ -450,6 +390,6 @@ mod tests {
             modified_ms: Some(1_000_000),
             ..own
         };
-        assert_round_trip(3, &[own, shared], 77);
+        assert_round_trip(&[own, shared], 77);
     }
 }

@@ -107,7 +107,7 @@ impl From<CheckpointEncoder> for EncodedCheckpoint {
     fn from(mut encoder: CheckpointEncoder) -> Self {
         let locator = core::mem::take(&mut encoder.locator);
         Self {
-            kind: encoder.kind,
+            kind: CheckpointEncoder::KIND,
             content: encoder.finish(),
             locator,
             new_layer: None,
@@ -150,9 +150,6 @@ impl CheckpointLayers {
     ) -> EncodedCheckpoint {
         let cuts = core::mem::take(&mut encoder.cuts);
         let mut encoded = EncodedCheckpoint::from(encoder);
-        if !policy.has_layers() {
-            return encoded;
-        }
         let entries = join(&core::mem::take(&mut encoded.content));
         let mut parts = self.compare(&entries, &cuts, policy.now_ms);
         let kept = self.layers_to_keep(&parts, policy.now_ms);
@@ -403,7 +400,7 @@ mod tests {
     }
 
     fn entries(logs: &BucketLogImages) -> CheckpointEncoder {
-        let mut encoder = CheckpointEncoder::new(4);
+        let mut encoder = CheckpointEncoder::default();
         logs.iter().for_each(|(log, it)| encoder.put(*log, it.log_start, &it.prefix, &it.tail));
         encoder
     }
@@ -435,7 +432,6 @@ mod tests {
                 producer_id_expiration_ms: 0,
                 has_protections: false,
                 now_ms: self.now_ms,
-                format: 4,
             };
             self.number += 1;
             let encoded = self.layers.encode(entries(&self.logs), &policy, || SharedObjectId {

@@ -1,7 +1,7 @@
 //! Reads the state of an incarnation: its newest checkpoint, then the journal objects after it.
 //!
 //! An object usually is missing because a newer checkpoint has replaced it, so the reader starts
-//! again from the LIST. If it then finds the same checkpoint and fails at the same object, the
+//! again from the LIST. If it then finds the same checkpoint and reads the same bad bytes, the
 //! object is damaged. The reader records that and continues with an older checkpoint or with the
 //! next journal object.
 
@@ -16,6 +16,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use super::checkpoint_format;
 use super::checkpoint_layers::LayerReader;
 use super::image::{BucketLogImage, BucketLogImages};
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::chain::changes;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence::{self, JournalEvidence, PartitionFilter, UNCOMMITTED_MAX};
@@ -96,8 +97,8 @@ pub(crate) struct JournalReader {
     gaps: Vec<JournalGap>,
     /// The objects below this number are known to have been committed.
     committed: u64,
-    /// The newest checkpoint and the first unreadable object of the previous round.
-    suspected: Option<(Option<u64>, String)>,
+    /// The bad reads of each object in all rounds, with the newest checkpoint at the time.
+    suspected: ChunkMap<(Option<u64>, String), BadReads>,
     /// The number of a seal that an earlier round has found to belong to another journal.
     misplaced_seal: Option<u64>,
     /// A corrupt object after the seal, while no other has confirmed that seal.
@@ -128,7 +129,7 @@ impl JournalReader {
             bad_checkpoints: Vec::new(),
             gaps: Vec::new(),
             committed: 0,
-            suspected: None,
+            suspected: ChunkMap::new(),
             misplaced_seal: None,
             unconfirmed_seal: None,
             retry_at: Timestamp::default(),
@@ -163,7 +164,7 @@ impl JournalReader {
     pub(crate) fn restart_at(&mut self, retry_at: Timestamp) {
         mark!(SourceReadAgain);
         let changes = self.changes.keys().map(|leadership| (*leadership, Vec::new())).collect();
-        let suspected = self.suspected.take();
+        let suspected = core::mem::take(&mut self.suspected);
         let round = self.round + 1;
         let Self { incarnation, until, backoff, misplaced_seal, .. } = *self;
         let new = Self { copies: self.copies, ..Self::new(incarnation) };
@@ -244,25 +245,52 @@ impl JournalReader {
                 self.on_object_after_seal(now, number, outcome.into_bytes());
             }
             (JournalReadTarget::Checkpoint(number), outcome) => {
-                let result = outcome.into_bytes().map(|bytes| self.decode_checkpoint(&bytes));
-                self.on_checkpoint(now, number, keys::checkpoint(self.incarnation, number), result);
-            }
-            (JournalReadTarget::Layer(number, id), outcome) => {
-                let result = outcome.into_bytes().map(|bytes| self.decode_layer(&bytes));
-                self.on_checkpoint(now, number, id.key(), result);
-            }
-            (JournalReadTarget::Object(number), outcome) => {
-                self.out_of_order.insert(number, outcome.into_bytes());
-                while let Some(bytes) = self.out_of_order.remove(&self.next) {
-                    match bytes.map(|bytes| self.apply_object(&bytes)) {
-                        Some(Ok(())) => {}
-                        _ if self.next >= self.until => self.next += 1,
-                        Some(Err(error)) => self.skip(now, self.next + 1, error.problem()),
-                        None => self.skip_missing(now),
-                    }
+                let key = keys::checkpoint(self.incarnation, number);
+                let bytes = outcome.into_bytes();
+                let result = bytes.as_ref().map(|bytes| self.decode_checkpoint(bytes));
+                if matches!(result, Some(Ok(_))) || self.confirm(now, what, &key, bytes.as_ref()) {
+                    self.on_checkpoint(number, key, result);
                 }
             }
+            (JournalReadTarget::Layer(number, id), outcome) => {
+                let bytes = outcome.into_bytes();
+                let result = bytes.as_ref().map(|bytes| self.decode_layer(bytes));
+                if matches!(result, Some(Ok(_)))
+                    || self.confirm(now, what, &id.key(), bytes.as_ref())
+                {
+                    self.on_checkpoint(number, id.key(), result);
+                }
+            }
+            (JournalReadTarget::Object(number), outcome) => {
+                if number == self.next {
+                    // This may be the repetition of a bad read.
+                    self.step = JournalReaderStep::Journal;
+                }
+                self.out_of_order.insert(number, outcome.into_bytes());
+                self.apply_objects(now);
+            }
             _ => self.restart(now),
+        }
+    }
+
+    fn apply_objects(&mut self, now: Timestamp) {
+        while let Some(bytes) = self.out_of_order.remove(&self.next) {
+            let error = match bytes.as_ref().map(|bytes| self.apply_object(bytes)) {
+                Some(Ok(())) => continue,
+                _ if self.next >= self.until => {
+                    self.next += 1;
+                    continue;
+                }
+                result => result.and_then(Result::err),
+            };
+            let key = keys::journal(self.incarnation, self.next);
+            if !self.confirm(now, JournalReadTarget::Object(self.next), &key, bytes.as_ref()) {
+                return;
+            }
+            match error {
+                Some(error) => self.skip(self.next + 1, error.problem()),
+                None => self.skip_missing(),
+            }
         }
     }
 
@@ -277,12 +305,11 @@ impl JournalReader {
 
     fn on_object_after_seal(&mut self, now: Timestamp, number: u64, bytes: Option<Bytes>) {
         let key = keys::journal(self.incarnation, number);
-        let header = match bytes.map(|bytes| evidence::unpack_journal(&bytes, number)) {
+        let target = JournalReadTarget::AfterSeal(number);
+        let header = match bytes.as_ref().map(|bytes| evidence::unpack_journal(bytes, number)) {
             None => None,
             Some(Ok((header, _))) => Some(header),
-            Some(Err(_)) if !self.is_known_damaged(&key) => {
-                return self.suspect_and_restart(now, &key);
-            }
+            Some(Err(_)) if !self.confirm(now, target, &key, bytes.as_ref()) => return,
             // No writer gets this far ahead of an object that it has not committed.
             Some(Err(_)) if number > self.next + UNCOMMITTED_MAX as u64 => {
                 self.misplaced_seal = Some(self.next);
@@ -322,7 +349,6 @@ impl JournalReader {
     /// Handles a checkpoint or one of its layers. `result` is `None` if the object is missing.
     fn on_checkpoint(
         &mut self,
-        now: Timestamp,
         number: u64,
         key: String,
         result: Option<Result<CheckpointProgress, ObjectError>>,
@@ -349,9 +375,6 @@ impl JournalReader {
             Some(Err(error)) => error.problem(),
             None => MISSING.into(),
         };
-        if !self.is_known_damaged(&key) {
-            return self.suspect_and_restart(now, &key);
-        }
         self.bad_checkpoints.push((number, Damage::new(key, problem, Impact::Offline)));
         self.read_checkpoint(self.checkpoints.range(..number).next_back().copied());
     }
@@ -359,7 +382,6 @@ impl JournalReader {
     fn decode_checkpoint(&mut self, bytes: &Bytes) -> Result<CheckpointProgress, ObjectError> {
         let (header, content) = envelope::unpack(bytes)?;
         let kinds = [
-            BucketObjectKind::CheckpointV1,
             BucketObjectKind::Checkpoint,
             BucketObjectKind::CheckpointV3,
             BucketObjectKind::LayeredCheckpoint,
@@ -390,34 +412,46 @@ impl JournalReader {
         })
     }
 
-    /// Returns whether an unreadable object is known to be damaged.
-    fn is_known_damaged(&self, key: &str) -> bool {
-        let suspected = Some((self.checkpoints.last().copied(), key.into()));
-        self.damage().next().is_some() || self.suspected == suspected
-    }
-
-    /// Restarts the reader. The object counts as damaged if it is unreadable again.
-    fn suspect_and_restart(&mut self, now: Timestamp, key: &str) {
-        self.suspected = Some((self.checkpoints.last().copied(), key.into()));
-        self.restart(now);
+    /// Returns whether a bad read shows that the object is damaged. If not, the object is read again.
+    fn confirm(
+        &mut self,
+        now: Timestamp,
+        target: JournalReadTarget,
+        key: &str,
+        bytes: Option<&Bytes>,
+    ) -> bool {
+        // Confirmed damage shows that no newer checkpoint is replacing the objects.
+        let is_settled = self.damage().next().is_some();
+        let read = ReadDigest::of(bytes);
+        if is_settled && read.is_missing() {
+            return true;
+        }
+        let checkpoint = self.checkpoints.last().copied();
+        self.suspected.retain(|(newest, _), _| *newest == checkpoint);
+        let bad_reads = self.suspected.entry((checkpoint, key.into())).or_default();
+        let agreement = bad_reads.add(read);
+        match agreement {
+            // A later round that reads the same bytes needs no repetition.
+            Agreement::Confirmed => _ = bad_reads.add(read),
+            Agreement::ReadAgain if is_settled => self.step = JournalReaderStep::Request(target),
+            Agreement::ReadAgain | Agreement::Unstable => self.restart(now),
+        }
+        agreement == Agreement::Confirmed
     }
 
     /// Skips all missing objects at once. There are very many if a checkpoint is lost.
-    fn skip_missing(&mut self, now: Timestamp) {
+    fn skip_missing(&mut self) {
         let listed = self.listed.range(self.next + 1..).next();
         let end = listed.map_or(self.until, |number| self.until.min(*number));
         let problem = match end - self.next - 1 {
             0 => MISSING.into(),
             more => format!("and the next {more} objects are missing, or their checkpoint is"),
         };
-        self.skip(now, end, problem);
+        self.skip(end, problem);
     }
 
-    fn skip(&mut self, now: Timestamp, end: u64, problem: String) {
+    fn skip(&mut self, end: u64, problem: String) {
         let key = keys::journal(self.incarnation, self.next);
-        if !self.is_known_damaged(&key) {
-            return self.suspect_and_restart(now, &key);
-        }
         // The objects that a damaged checkpoint covers were deleted on purpose.
         let checkpoint = self.bad_checkpoints.first().filter(|(covers, _)| self.next < *covers);
         let own = || Damage::new(key, problem, Impact::Offline);

@@ -238,7 +238,7 @@ impl RepackJob {
         let mut intact = core::mem::take(&mut self.intact);
         let mut built = Vec::new();
         for (at, group) in self.groups.iter().enumerate().filter(|(_, it)| leads(it.leadership)) {
-            let interval = policy.index_interval_bytes();
+            let interval = Some(policy.index_interval_bytes());
             let new =
                 |base| RemoteSegmentBuilder::new(group.leadership, group.number, base, interval);
             let mut builder = new(group.sources[0].base);

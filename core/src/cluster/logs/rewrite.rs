@@ -102,7 +102,7 @@ impl SegmentRewrite {
                 leadership,
                 image.next_number(),
                 old.first()?.base,
-                policy.index_interval_bytes(),
+                Some(policy.index_interval_bytes()),
             ),
             expected: ExpectedHeaders::of(image),
             old,

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::image::BucketLogImage;
 use super::remote_segment::RemoteSegment;
 use crate::batch::BatchHeader;
+use crate::cluster::bad_reads::ReadDigest;
 use crate::cluster::chain::envelope::MISSING;
 use crate::store::repeated_read::{Agreement, RepeatedRead, are_headers_proven};
 use crate::types::Offset;
@@ -69,7 +70,7 @@ impl ExpectedHeaders {
 /// The earlier downloads of one segment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SegmentDownload {
-    earlier: RepeatedRead<Result<Vec<BatchHeader>, SegmentProblem>>,
+    earlier: RepeatedRead<Result<Vec<BatchHeader>, ReadDigest>>,
 }
 
 impl SegmentDownload {
@@ -87,8 +88,8 @@ impl SegmentDownload {
         };
         let is_proven =
             headers.as_ref().is_ok_and(|it| are_headers_proven(it, segment.base, leader_epochs));
-        let agreement =
-            if is_proven { Agreement::Confirmed } else { self.earlier.add(headers.clone()) };
+        let compared = || headers.clone().map_err(|_| ReadDigest::of(bytes.as_ref()));
+        let agreement = if is_proven { Agreement::Confirmed } else { self.earlier.add(compared()) };
         let problem = match (agreement, headers) {
             (Agreement::ReadAgain, _) => return DownloadStep::ReadAgain,
             (Agreement::Confirmed, Ok(headers)) => {

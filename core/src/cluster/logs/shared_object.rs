@@ -122,7 +122,7 @@ pub(super) fn put_single(
 }
 
 /// Returns the content of an object of [`put_single`].
-pub(in crate::cluster) fn unpack_single(
+pub(crate) fn unpack_single(
     id: SharedObjectId,
     kind: BucketObjectKind,
     object: &Bytes,
@@ -142,17 +142,15 @@ fn directory_range(object: &[u8]) -> Result<Range<usize>, ObjectError> {
 
 /// A segment according to the directory of a shared object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cluster) struct DirectoryEntry {
-    pub(in crate::cluster) partition: PartitionId,
-    pub(in crate::cluster) name: SegmentName,
-    pub(in crate::cluster) position: u64,
-    pub(in crate::cluster) stored_bytes: u64,
+pub(crate) struct DirectoryEntry {
+    pub(crate) partition: PartitionId,
+    pub(crate) name: SegmentName,
+    pub(crate) position: u64,
+    pub(crate) stored_bytes: u64,
 }
 
 /// Decodes the directory of a whole shared object.
-pub(in crate::cluster) fn decode_directory(
-    object: &Bytes,
-) -> Result<Vec<DirectoryEntry>, ObjectError> {
+pub(crate) fn decode_directory(object: &Bytes) -> Result<Vec<DirectoryEntry>, ObjectError> {
     let (header, content) = envelope::unpack(&object.slice(directory_range(object)?))?;
     if header.kind != BucketObjectKind::SharedObjectDirectory {
         return Err(ObjectError::Misplaced);

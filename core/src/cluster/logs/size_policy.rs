@@ -7,7 +7,6 @@ use core::ops::Range;
 use super::image::BucketLogImage;
 use super::log_state::ProducerExpiry;
 use super::remote_segment::RemoteSegment;
-use crate::cluster::metadata::entry::{FORMAT_2, FORMAT_3};
 use crate::partition::Partition;
 
 /// The maximum number of segments that are merged into one.
@@ -33,8 +32,6 @@ pub(crate) struct SizePolicy {
     pub(crate) has_protections: bool,
     /// The wall clock time of the last input.
     pub(crate) now_ms: i64,
-    /// The bucket format in which this broker writes.
-    pub(crate) format: i16,
 }
 
 impl SizePolicy {
@@ -44,16 +41,6 @@ impl SizePolicy {
             expiration_ms: self.producer_id_expiration_ms,
             has_protections: self.has_protections,
         }
-    }
-
-    /// Returns whether the bucket format has shared objects and indexes.
-    pub(crate) const fn may_share(&self) -> bool {
-        self.format > FORMAT_2
-    }
-
-    /// Returns whether the bucket format has checkpoint layers and handover objects.
-    pub(crate) const fn has_layers(&self) -> bool {
-        self.format > FORMAT_3
     }
 
     /// Returns the size from which the changes in a checkpoint become a layer. Later checkpoints repeat smaller ones.
@@ -66,9 +53,9 @@ impl SizePolicy {
         u32::try_from(self.checkpoint_bytes / 512).unwrap_or(u32::MAX).clamp(4 << 10, 128 << 10)
     }
 
-    /// Returns the distance between two index entries, if the bucket format has indexes.
-    pub(crate) fn index_interval_bytes(&self) -> Option<u64> {
-        self.may_share().then(|| (self.checkpoint_bytes / 256).max(256))
+    /// Returns the distance between two index entries.
+    pub(crate) fn index_interval_bytes(&self) -> u64 {
+        (self.checkpoint_bytes / 256).max(256)
     }
 
     /// Returns the size from which a segment gets an object of its own. A higher value saves PUTs,

@@ -18,6 +18,7 @@ use super::assembly::AssembledLog;
 use super::image::{BucketLogImage, BucketLogImages, LogStateRef};
 use super::journal_reader::{JournalReadTarget, JournalReader};
 use super::log_state::LogStateSnapshot;
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
@@ -51,6 +52,8 @@ pub(crate) struct Takeover {
     read: ChunkMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
     /// Logs whose state object is being read.
     reading_state: ChunkMap<Leadership, (Vec<JournalSpan>, AssembledLog)>,
+    /// The reads of those objects that returned invalid bytes.
+    bad_state_reads: ChunkMap<Leadership, BadReads>,
     complete: Vec<(Leadership, BucketLogImage)>,
     /// The number of failed attempts of each incomplete log.
     failures: ChunkMap<Leadership, usize>,
@@ -168,6 +171,7 @@ impl Takeover {
         self.reading_state.retain(|leadership, _| keeps(*leadership));
         self.complete.retain(|(leadership, _)| keeps(*leadership));
         self.failures.retain(|leadership, _| keeps(*leadership));
+        self.bad_state_reads.retain(|leadership, _| keeps(*leadership));
         // An incarnation that is no longer needed gets garbage collected, so reading it might never
         // finish.
         let later = self.read.values().chain(self.reading_state.values()).map(|(spans, _)| spans);
@@ -242,6 +246,14 @@ impl Takeover {
         let failures = self.failures.entry(leadership).or_default();
         let retry_at = now.after_ms(RETRY_MS[(*failures).min(RETRY_MS.len() - 1)]);
         *failures += 1;
+        self.retry_at(retry_at, leadership, spans);
+        if self.is_damaged(leadership) {
+            self.damaged.insert(leadership, log);
+        }
+    }
+
+    /// Reads a log again from its journals.
+    fn retry_at(&mut self, retry_at: Timestamp, leadership: Leadership, spans: Vec<JournalSpan>) {
         for span in &spans {
             // Another damaged log may already have restarted the reader.
             if let Some(reader) = self.readers.get_mut(&span.incarnation).filter(|it| it.is_read())
@@ -250,9 +262,6 @@ impl Takeover {
             }
         }
         self.wanted.insert(leadership, spans);
-        if self.is_damaged(leadership) {
-            self.damaged.insert(leadership, log);
-        }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
@@ -279,12 +288,40 @@ impl Takeover {
                 }
             }
             TakeoverOpKind::LogState(leadership) => {
-                if let Some((spans, mut log)) = self.reading_state.remove(&leadership) {
-                    load_log_state(&mut log, outcome.into_bytes());
-                    self.finish(now, leadership, spans, log);
+                self.on_log_state(now, leadership, outcome.into_bytes());
+            }
+        }
+    }
+
+    fn on_log_state(&mut self, now: Timestamp, leadership: Leadership, bytes: Option<Bytes>) {
+        let Some((spans, mut log)) = self.reading_state.remove(&leadership) else { return };
+        let decoded = bytes.as_ref().map(decode_log_state);
+        if matches!(decoded, Some(Err(_))) {
+            let bad_reads = self.bad_state_reads.entry(leadership).or_default();
+            match bad_reads.add(ReadDigest::of(bytes.as_ref())) {
+                Agreement::Confirmed => {}
+                Agreement::ReadAgain => {
+                    self.read.insert(leadership, (spans, log));
+                    return;
+                }
+                Agreement::Unstable => {
+                    return self.retry_at(now.after_ms(RETRY_MS[1]), leadership, spans);
                 }
             }
         }
+        self.bad_state_reads.remove(&leadership);
+        match decoded {
+            Some(Ok(state)) => log.image.prefix.log_state = state,
+            failure => {
+                let problem =
+                    failure.and_then(Result::err).map_or(MISSING.into(), ObjectError::problem);
+                let state_ref =
+                    log.image.prefix.log_state_ref.as_ref().expect("the log has a state object");
+                log.damage.push(Damage::new(&state_ref.key, problem, Impact::Offline));
+                log.is_state_lost = true;
+            }
+        }
+        self.finish(now, leadership, spans, log);
     }
 
     /// Removes and returns the logs that are complete.
@@ -303,29 +340,7 @@ impl Takeover {
     }
 }
 
-/// Sets the log state of a log from the object that its image references.
-fn load_log_state(log: &mut AssembledLog, bytes: Option<Bytes>) {
-    let prefix = &mut log.image.prefix;
-    let Some(state_ref) = prefix.log_state_ref.clone() else { return };
-    // In format 1 the log state is appended to a segment without an envelope. Drop the reference,
-    // because it would be deleted with that segment.
-    let is_bare = state_ref.position > 0 && state_ref.shared_object().is_none();
-    if is_bare {
-        prefix.log_state_ref = None;
-    }
-    let decode = |bytes: Bytes| -> Result<LogStateSnapshot, ObjectError> {
-        let unpack = || evidence::unpack_at(&bytes, 0, &[BucketObjectKind::LogState]);
-        let content = if is_bare { bytes.clone() } else { unpack()?.1 };
-        Ok(LogStateSnapshot::decode(&content)?)
-    };
-    let problem = match bytes.map(decode) {
-        Some(Ok(log_state)) => {
-            prefix.log_state = log_state;
-            return;
-        }
-        Some(Err(error)) => error.problem(),
-        None => MISSING.into(),
-    };
-    log.damage.push(Damage::new(state_ref.key, problem, Impact::Offline));
-    log.is_state_lost = true;
+fn decode_log_state(bytes: &Bytes) -> Result<LogStateSnapshot, ObjectError> {
+    let (_, content) = evidence::unpack_at(bytes, 0, &[BucketObjectKind::LogState])?;
+    Ok(LogStateSnapshot::decode(&content)?)
 }

@@ -14,7 +14,6 @@ use super::image::BucketLogImages;
 use super::takeover::Takeover;
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, JournalSpan};
-use crate::cluster::metadata::entry::FORMAT_3;
 use crate::cluster::{Incarnation, Leadership, NodeId};
 use crate::mark;
 use crate::time::Timestamp;
@@ -52,7 +51,7 @@ impl TakeoverQueue {
     pub(crate) fn push(&mut self, logs: Logs, own: NodeId, state: &ClusterMetadata) {
         for (log, spans) in logs {
             let last = spans.last().expect("a new log needs no takeover");
-            if state.format() > FORMAT_3 && state.is_live(last.incarnation) {
+            if state.is_live(last.incarnation) {
                 self.handed_over
                     .entry(handover_object::id(last.incarnation, last.end, own))
                     .or_default()

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::size_policy::SizePolicy;
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence;
 use crate::cluster::{BucketOp, Incarnation, keys};
@@ -137,15 +138,16 @@ impl CheckpointObjects {
 #[derive(Clone, Debug)]
 struct Read {
     check: Check,
-    /// Whether the previous read was bad.
-    is_repeated: bool,
+    /// The earlier reads, if they were bad.
+    bad_reads: Option<BadReads>,
 }
 
-/// A check whose first read was bad.
+/// A check whose last read was bad.
 #[derive(Clone, Debug)]
 struct Suspect {
     check: Check,
-    /// The journal object that must be committed before the second read.
+    bad_reads: BadReads,
+    /// The journal object that must be committed before the next read.
     after_commit: u64,
 }
 
@@ -221,12 +223,12 @@ impl Verifier {
             return None;
         }
         let suspect = self.suspects.pop_front_if(|suspect| suspect.after_commit < committed);
-        let read = if let Some(Suspect { check, .. }) = suspect {
-            Read { check, is_repeated: true }
+        let read = if let Some(Suspect { check, bad_reads, .. }) = suspect {
+            Read { check, bad_reads: Some(bad_reads) }
         } else if self.due > 0 || self.is_final_pass {
             self.due = self.due.saturating_sub(1);
             let check = self.queue.pop_front_if(|check| check.is_written(committed))?;
-            Read { check, is_repeated: false }
+            Read { check, bad_reads: None }
         } else {
             return None;
         };
@@ -244,10 +246,10 @@ impl Verifier {
         bytes: Option<Bytes>,
         journal_end: u64,
     ) -> Option<Damage> {
-        let Read { check, is_repeated } = self.reads.remove(&id)?;
-        let problem = match bytes.map(|bytes| check.verify(&bytes)) {
+        let Read { check, bad_reads } = self.reads.remove(&id)?;
+        let problem = match bytes.as_ref().map(|bytes| check.verify(bytes)) {
             Some(Ok(())) => {
-                if is_repeated {
+                if bad_reads.is_some() {
                     tracing::warn!(
                         object = check.key,
                         "the bucket returned a bad response for an object that is intact"
@@ -261,12 +263,19 @@ impl Verifier {
             Some(Err(error)) => error.problem(),
             None => MISSING.into(),
         };
-        if !is_repeated {
-            self.suspects.push_back(Suspect { check, after_commit: journal_end });
-            return None;
+        let mut bad_reads = bad_reads.unwrap_or_default();
+        match bad_reads.add(ReadDigest::of(bytes.as_ref())) {
+            Agreement::Confirmed => {
+                self.retain(|other| other.key != check.key);
+                return Some(Damage::new(check.key, problem, Impact::Recovered));
+            }
+            Agreement::ReadAgain => {
+                self.suspects.push_back(Suspect { check, bad_reads, after_commit: journal_end });
+            }
+            // It is read again when its turn comes.
+            Agreement::Unstable => self.queue.push_back(check),
         }
-        self.retain(|other| other.key != check.key);
-        Some(Damage::new(check.key, problem, Impact::Recovered))
+        None
     }
 
     fn retain(&mut self, keeps: impl Fn(&Check) -> bool) {

@@ -10,20 +10,16 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::PerformOp;
 use crate::batch::{StoredBatch, batches, join};
-use crate::cluster::chain::envelope::{self, CRC_BYTES, HEAD_BYTES};
+use crate::cluster::confirmed_read::perform_confirmed;
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::remote_segment::{RemoteSegment, SharedLocation};
 use crate::cluster::logs::shared_object::{self, DirectoryEntry};
 use crate::cluster::{BucketOp, BucketOutcome, NodeId, keys};
 use crate::damage::{Damage, Impact, Progress};
-use crate::store::repeated_read::read_until_confirmed;
 use crate::store::{CORRUPT_INDEX, EpochCheck, SegmentPart, SegmentSpan, SegmentWalk};
 use crate::types::{Offset, PartitionId};
 use verdict_io::FilePath;
-
-/// The bytes after the envelope of a layer or a handover object: an empty directory and its size.
-pub(super) const EMPTY_DIRECTORY_BYTES: usize = HEAD_BYTES + CRC_BYTES + 4;
 
 /// The reason why a bucket could not be checked or repaired.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -187,17 +183,10 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
         (self.perform)(op).map_err(MaintenanceError::Bucket)
     }
 
-    /// Performs an operation. A read is repeated until it returns an envelope with a valid checksum
-    /// or the same result twice, so that a bad response is neither taken for damage nor copied.
+    /// Performs an operation, and repeats a read until it is confirmed.
     pub(super) fn perform(&mut self, op: BucketOp) -> Result<BucketOutcome, MaintenanceError> {
-        if !matches!(op, BucketOp::Get { .. } | BucketOp::Read { .. }) {
-            return self.perform_once(op);
-        }
-        read_until_confirmed(
-            || self.perform_once(op.clone()),
-            |outcome| matches!(outcome, BucketOutcome::Bytes(it) if is_valid_envelope(it)),
-            || MaintenanceError::UnstableReads(op.key().into()),
-        )
+        let perform = &mut |op| self.perform_once(op);
+        perform_confirmed(perform, op, |key| MaintenanceError::UnstableReads(key.into()))
     }
 
     pub(super) fn get(&mut self, key: &str) -> Result<Option<Bytes>, MaintenanceError> {
@@ -321,11 +310,4 @@ impl<'a, 'b> BucketAccess<'a, 'b> {
 fn range_read(location: SharedLocation, bytes: u64) -> BucketOp {
     let length = u32::try_from(bytes).unwrap_or(u32::MAX);
     BucketOp::Read { key: location.object.key(), position: location.position, length }
-}
-
-/// Returns whether the bytes are a valid envelope, alone or as a layer or a handover object.
-fn is_valid_envelope(bytes: &Bytes) -> bool {
-    let single = bytes.slice(..bytes.len().saturating_sub(EMPTY_DIRECTORY_BYTES));
-    envelope::unpack(bytes).is_ok()
-        || (envelope::unpack(&single).is_ok() && shared_object::decode_directory(bytes).is_ok())
 }

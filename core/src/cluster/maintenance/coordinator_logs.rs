@@ -17,6 +17,7 @@ use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::damage::{AffectedTransaction, RepairReport};
 use crate::txn::corrections::{OpenPartitions, TxnCorrections};
+use crate::txn::gaps::repair_marker;
 use crate::txn::history::TxnHistory;
 use crate::types::{PartitionId, TRANSACTION_STATE_TOPIC, TxnDecision};
 
@@ -107,7 +108,12 @@ pub(super) fn correct_transactions(
             report
                 .actions
                 .push(format!("abort the transaction of producer {producer_id} in {partition}"));
-            let marker = open.marker(TxnDecision::Abort, open.timestamp_ms);
+            let marker = repair_marker(
+                producer_id,
+                open.producer_epoch,
+                TxnDecision::Abort,
+                open.timestamp_ms,
+            );
             image.tail.push(marker.store_at(offsets.end, leadership.epoch, None));
         }
         // The coordinator may have lost the outcome of any open transaction.

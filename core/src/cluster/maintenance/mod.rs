@@ -60,22 +60,13 @@ pub fn check(
     Err(MaintenanceError::KeepsChanging)
 }
 
-/// Plans the repair of all damage that [`check`] finds, and performs it if `apply` is set.
+/// Plans the repair of all damage that [`check`] finds, and performs it if `apply` is set. `now_ms` is the
+/// wall-clock time, which keeps the producers whose records have old timestamps.
 ///
 /// # Errors
 /// Fails if the bucket cannot be read or written, or if brokers have not left the cluster. An
 /// interrupted repair can be run again.
 pub fn repair(
-    perform: &mut PerformOp<'_>,
-    apply: bool,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<RepairReport, MaintenanceError> {
-    repair_at(perform, apply, verdict_store::maintenance::NO_TIME, progress)
-}
-
-/// Like [`repair`]. With the wall-clock time, it keeps the producers whose records have old timestamps.
-#[doc(hidden)]
-pub fn repair_at(
     perform: &mut PerformOp<'_>,
     apply: bool,
     now_ms: i64,

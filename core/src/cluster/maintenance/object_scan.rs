@@ -158,7 +158,7 @@ impl ObjectScan {
 /// Scans arbitrary bytes as a corrupt object of each layout, for the fuzz target.
 pub(in crate::cluster) fn scan_any_object(object: &Bytes) {
     let topics = RecordReader::new(object).uuid().into_iter().map(TopicId).collect();
-    let entries = [BucketObjectKind::CheckpointV1, BucketObjectKind::CheckpointV3];
+    let entries = [BucketObjectKind::Checkpoint, BucketObjectKind::CheckpointV3];
     for layout in entries.map(Layout::Entries).into_iter().chain([Layout::Changes, Layout::Parts]) {
         let content = 0..object.len().saturating_sub(CRC_BYTES);
         ObjectScan::batches_of_corrupt(object, content, layout, &topics);

@@ -1,14 +1,12 @@
 //! Builds a valid image of a damaged log from its remaining pieces.
 //!
 //! Lost offsets are taken by empty batches, so that they are never assigned again. Lost offsets
-//! may also have held a transaction marker:
+//! may also have held a transaction marker, and the [analysis](crate::txn::gaps) decides what became of it:
 //!
-//! * Where the saved log state covers them, the outcome of every transaction is known, and a lost
-//!   ABORT marker is written again.
-//! * Elsewhere, an open transaction is kept if the coordinator's log shows that it was not aborted,
-//!   and a lost COMMIT marker is written again.
-//! * The earlier batches of any other open transaction are removed. They would otherwise share the
-//!   outcome of the producer's next transaction.
+//! * Where the saved log state covers them, a lost ABORT marker is written again at its offset. A
+//!   commit needs no marker there, because the state lists the aborted transactions.
+//! * Elsewhere, a lost COMMIT marker is written again. The earlier batches of an aborted transaction
+//!   are removed, because its marker might not fit.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -17,19 +15,18 @@ use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 
 use super::access::{BucketAccess, MaintenanceError};
 use super::pieces::{LogPieces, Piece};
-use super::transactions::{
-    OpenTransaction, TransactionTracker, open_transactions, producers_with_marker,
-};
+use super::transactions::producers_with_marker;
 use crate::batch::{BatchAttributes, BatchHeader, StoredBatch, emptied, parse_marker};
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::{BucketLogImage, FlushedPrefix};
 use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
-use crate::cluster::metadata::entry::FORMAT_2;
 use crate::cluster::{BucketOp, Leadership, LogStateSnapshot};
 use crate::damage::{AffectedTransaction, LostRecords};
-use crate::txn::history::{OpenTxnOutcome, RemainingMarkers, TxnHistory};
-use crate::types::{Offset, PartitionId, ProducerId, TopicPartition, TxnDecision};
+use crate::partition::Partition;
+use crate::txn::gaps::{Gap, GapAnalysis, LogEvidence, TransactionRun, repair_marker};
+use crate::txn::history::{RemainingMarkers, TxnHistory};
+use crate::types::{Offset, PartitionId, ProducerEpoch, ProducerId, TopicPartition, TxnDecision};
 
 /// The number of offsets that are skipped if the end of a log is unknown. It is far more than the
 /// records that fit in a journal object or in the tail of a checkpoint.
@@ -59,9 +56,9 @@ pub(super) struct LogRebuilder<'a> {
     /// The log state, and (next field) the offset below which it was saved instead of replayed.
     state: LogStateSnapshot,
     saved_end: Offset,
-    tracker: TransactionTracker,
+    /// That saved state, until the analysis has passed its offset.
+    saved: Option<Partition>,
     history: &'a TxnHistory,
-    remaining_markers: RemainingMarkers,
     /// The offsets of the transaction markers in the log.
     markers: ChunkSet<Offset>,
     /// The offsets at which the batches of each producer are removed.
@@ -71,7 +68,6 @@ pub(super) struct LogRebuilder<'a> {
     timestamp: i64,
     /// The batches that take the lost offsets.
     fillers: Vec<StoredBatch>,
-    index_interval_bytes: Option<u64>,
     rebuilt: RebuiltLog,
 }
 
@@ -80,15 +76,16 @@ impl<'a> LogRebuilder<'a> {
         id: PartitionId,
         partition: TopicPartition,
         log: &AssembledLog,
-        format: i16,
         history: &'a TxnHistory,
     ) -> Self {
         let saved = if log.is_state_lost { None } else { Some(&log.image.prefix) };
         Self {
             id,
-            tracker: TransactionTracker::new(partition.clone()),
+            saved: saved.map(|prefix| {
+                let log_start = log.image.log_start.min(prefix.end);
+                prefix.log_state.partition(id, log_start, prefix.end, ProducerExpiry::NEVER)
+            }),
             history,
-            remaining_markers: RemainingMarkers::default(),
             partition,
             log_start: log.image.log_start,
             state: saved.map(|prefix| prefix.log_state.clone()).unwrap_or_default(),
@@ -98,7 +95,6 @@ impl<'a> LogRebuilder<'a> {
             epoch: 0,
             timestamp: -1,
             fillers: Vec::new(),
-            index_interval_bytes: (format > FORMAT_2).then_some(DEFAULT_INDEX_INTERVAL_BYTES),
             rebuilt: RebuiltLog::default(),
         }
     }
@@ -113,34 +109,43 @@ impl<'a> LogRebuilder<'a> {
         number: u64,
     ) -> Result<RebuiltLog, MaintenanceError> {
         pieces.by_start.retain(|_, piece| piece.end() > self.log_start);
+        let mut markers = RemainingMarkers::default();
+        let mut gap_starts = ChunkSet::new();
         for piece in pieces.by_start.values() {
             for batch in piece.batches(bucket, self.id)? {
-                let decision = parse_marker(&batch).map(|(decision, _)| decision);
-                self.remaining_markers.add(batch.header(), decision);
+                markers.add(batch.header(), parse_marker(&batch).map(|(decision, _)| decision));
             }
+            gap_starts.extend(Some(piece.end()).filter(|end| !pieces.by_start.contains_key(end)));
         }
+        let partition = self.partition.clone();
+        let mut analysis = GapAnalysis::new(LogEvidence {
+            partition: &partition,
+            history: self.history,
+            markers: &markers,
+            gap_starts: &gap_starts,
+        });
         let first = pieces.by_start.keys().next().copied();
         let start = first.unwrap_or(Offset::MAX).min(self.log_start);
         let mut next = start;
         for (at, piece) in &pieces.by_start {
-            self.lose(next..*at, true);
-            self.replay(&piece.batches(bucket, self.id)?);
+            self.lose(&mut analysis, next..*at, true);
+            self.replay(&mut analysis, &piece.batches(bucket, self.id)?);
             next = piece.end();
         }
         let known_end = log.image.end().max(pieces.end()).max(self.log_start);
         let end = known_end + if log.is_end_unknown { SKIPPED_OFFSETS } else { 0 };
-        self.lose(next..known_end, true);
-        self.lose(known_end..end, false);
+        self.lose(&mut analysis, next..known_end, true);
+        self.lose(&mut analysis, known_end..end, false);
         for filler in core::mem::take(&mut self.fillers) {
             pieces.add_batch(filler.base_offset(), filler);
         }
-        let untraced = self.untraced_transactions();
+        let untraced = self.untraced_transactions(&markers);
         // Lost offsets at the start become deleted offsets, as after retention.
         self.log_start = self.log_start.max(first.unwrap_or(end));
         self.write_segments(bucket, &pieces, Leadership::new(self.id, epoch), number)?;
         // A consumer that never sees the marker would skip the producer's later transactions.
         self.state.aborted.retain(|aborted| self.markers.contains(&aborted.last_offset));
-        let Self { mut rebuilt, log_start, state: log_state, tracker, .. } = self;
+        let Self { mut rebuilt, log_start, state: log_state, .. } = self;
         let segments = rebuilt.image.prefix.segments;
         let clean_end = log.image.prefix.clean_end;
         let prefix = FlushedPrefix {
@@ -152,20 +157,27 @@ impl<'a> LogRebuilder<'a> {
             holes_end: end,
         };
         rebuilt.image = BucketLogImage { log_start, prefix, ..BucketLogImage::default() };
-        rebuilt.transactions = tracker.finish(end);
+        // A transaction that is still open may yet be committed.
+        let listed = |run: TransactionRun| AffectedTransaction {
+            partition: partition.clone(),
+            producer_id: run.producer_id,
+            offsets: run.offsets.start..run.offsets.end.min(end),
+            is_visible: run.decision != Some(TxnDecision::Abort),
+        };
+        let affected = analysis.finish().into_iter().filter(|run| run.is_affected);
+        rebuilt.transactions = affected.map(listed).collect();
         rebuilt.transactions.extend(untraced);
         rebuilt.lost.order_by_key(|lost| lost.offsets.start);
         Ok(rebuilt)
     }
 
     /// Returns the transactions that may have lain entirely within the lost offsets.
-    fn untraced_transactions(&self) -> Vec<AffectedTransaction> {
+    fn untraced_transactions(&self, markers: &RemainingMarkers) -> Vec<AffectedTransaction> {
         let lost = &self.rebuilt.lost;
         let Some((first, last)) = lost.first().zip(lost.last()) else { return Vec::new() };
         let partition = &self.partition;
         let ended = producers_with_marker(&self.state);
-        let producers =
-            self.history.producers_without_trace(partition, &self.remaining_markers, ended);
+        let producers = self.history.producers_without_trace(partition, markers, ended);
         let transaction = |producer_id| AffectedTransaction {
             partition: partition.clone(),
             producer_id,
@@ -175,10 +187,13 @@ impl<'a> LogRebuilder<'a> {
         producers.into_iter().map(transaction).collect()
     }
 
-    fn replay(&mut self, batches: &[StoredBatch]) {
+    fn replay(&mut self, analysis: &mut GapAnalysis<'_>, batches: &[StoredBatch]) {
         for batch in batches {
             let header = batch.header();
-            self.tracker.on_batch(batch);
+            if header.base_offset >= self.saved_end {
+                self.pass_saved_state(analysis);
+            }
+            analysis.on_batch(header, parse_marker(batch).map(|(decision, _)| decision));
             if header.is_control() {
                 self.markers.insert(header.base_offset);
             }
@@ -195,82 +210,72 @@ impl<'a> LogRebuilder<'a> {
         self.state.after(self.id, self.log_start.min(from), from, batches, ProducerExpiry::NEVER)
     }
 
-    fn lose(&mut self, offsets: Range<Offset>, is_certain: bool) {
+    fn pass_saved_state(&mut self, analysis: &mut GapAnalysis<'_>) {
+        if let Some(saved) = self.saved.take() {
+            analysis.on_saved_state(&saved, self.saved_end);
+        }
+    }
+
+    fn lose(&mut self, analysis: &mut GapAnalysis<'_>, offsets: Range<Offset>, is_certain: bool) {
         if offsets.is_empty() {
             return;
         }
-        let is_saved = offsets.end <= self.saved_end;
-        let open = if is_saved { Vec::new() } else { open_transactions(&self.state) };
-        let aborted = self.state.aborted.clone();
-        let (open, commits_start) = self.keep_unaborted(open, &offsets);
-        self.tracker.on_gap(&offsets, |producer_id, offset| {
-            let mut aborted = aborted.iter().filter(|it| it.producer_id == producer_id);
-            !aborted.any(|it| (it.first_offset..it.last_offset).contains(&offset))
-                && !open.iter().any(|it| it.producer_id == producer_id && it.first_offset <= offset)
-        });
+        let unsaved = self.saved_end.clamp(offsets.start, offsets.end)..offsets.end;
         let mut next = offsets.start;
-        for aborted in aborted.iter().filter(|it| offsets.contains(&it.last_offset)) {
-            let producer_id = aborted.producer_id;
-            let first_offset = aborted.first_offset;
-            let producer_epoch = self.tracker.epoch_of(producer_id);
-            let timestamp_ms = self.timestamp;
-            let transaction =
-                OpenTransaction { producer_id, producer_epoch, first_offset, timestamp_ms };
+        if next < unsaved.start {
+            let (offsets, saved) = (next..unsaved.start, self.saved.as_ref());
+            analysis.on_gap(&Gap { offsets, may_have_marker: true, commits_max: u64::MAX, saved });
+        }
+        let lost_aborts = self.state.aborted.iter().filter(|it| offsets.contains(&it.last_offset));
+        for aborted in Vec::from_iter(lost_aborts.cloned()) {
+            let producer = (aborted.producer_id, analysis.epoch_of(aborted.producer_id));
             self.fill(next..aborted.last_offset);
-            self.fillers.push(self.marker(transaction, TxnDecision::Abort, aborted.last_offset));
+            self.fillers.push(self.marker(producer, TxnDecision::Abort, aborted.last_offset));
             self.markers.insert(aborted.last_offset);
             next = aborted.last_offset + 1;
         }
+        let commits_start = if unsaved.is_empty() {
+            offsets.end
+        } else {
+            self.pass_saved_state(analysis);
+            let commits_max = unsaved.end.abs_diff(unsaved.start);
+            let gap = Gap { offsets: unsaved, may_have_marker: true, commits_max, saved: None };
+            self.end_transactions(analysis.on_gap(&gap), offsets.end)
+        };
         self.fill(next..commits_start);
-        for transaction in open {
-            let removals = self.removals.entry(transaction.producer_id).or_default();
-            removals.push(transaction.first_offset..offsets.end);
-            // The marker only closes the transaction in the producer state. It is not written.
-            let marker = self.marker(transaction, TxnDecision::Abort, offsets.end - 1);
-            self.state.producers = self.state_after(&[marker]).producers;
-        }
         let partition = self.partition.clone();
         self.rebuilt.lost.push(LostRecords { partition, offsets, is_certain });
     }
 
-    /// Keeps the open transactions that are known not to be aborted. Returns the others, and the first
-    /// of the last lost offsets, which take the new COMMIT markers.
-    fn keep_unaborted(
-        &mut self,
-        open: Vec<OpenTransaction>,
-        lost: &Range<Offset>,
-    ) -> (Vec<OpenTransaction>, Offset) {
-        let aborts = self.state.aborted.iter().map(|it| it.last_offset);
-        let last_abort = aborts.filter(|offset| lost.contains(offset)).max();
-        let free_start = last_abort.map_or(lost.start, |offset| offset + 1).max(self.saved_end);
-        let mut unknown = Vec::new();
-        let mut committed = Vec::new();
-        let mut start = lost.end;
-        for transaction in open {
-            let producer = (transaction.producer_id, transaction.producer_epoch);
-            let markers = &self.remaining_markers;
-            match self.history.outcome(&self.partition, markers, producer, lost.end) {
-                OpenTxnOutcome::Continues => {}
-                OpenTxnOutcome::Committed if start > free_start => {
-                    start -= 1;
-                    committed.push(self.marker(transaction, TxnDecision::Commit, start));
-                }
-                OpenTxnOutcome::Committed | OpenTxnOutcome::Unknown => unknown.push(transaction),
-            }
+    /// Ends transactions in the lost offsets before `end`. The last of them take the new COMMIT markers, and
+    /// the result is the first of those.
+    fn end_transactions(&mut self, runs: &[TransactionRun], end: Offset) -> Offset {
+        let (committed, hidden): (Vec<_>, Vec<_>) =
+            runs.iter().partition(|run| run.decision == Some(TxnDecision::Commit));
+        let start = end - committed.len() as Offset;
+        let marker = |(offset, run): (Offset, &TransactionRun)| {
+            self.marker((run.producer_id, run.epoch), TxnDecision::Commit, offset)
+        };
+        let commits: Vec<_> = (start..).zip(committed).map(marker).collect();
+        self.state = self.state_after(&commits);
+        self.fillers.extend(commits);
+        for run in hidden {
+            self.removals.entry(run.producer_id).or_default().push(run.offsets.clone());
+            // The marker only closes the transaction in the producer state. It is not written.
+            let marker = self.marker((run.producer_id, run.epoch), TxnDecision::Abort, end - 1);
+            self.state.producers = self.state_after(&[marker]).producers;
         }
-        committed.reverse();
-        self.state = self.state_after(&committed);
-        self.fillers.extend(committed);
-        (unknown, start)
+        start
     }
 
     fn marker(
         &self,
-        transaction: OpenTransaction,
+        (producer_id, producer_epoch): (ProducerId, ProducerEpoch),
         decision: TxnDecision,
         offset: Offset,
     ) -> StoredBatch {
-        transaction.marker(decision, self.timestamp).store_at(offset, self.epoch, None)
+        let marker = repair_marker(producer_id, producer_epoch, decision, self.timestamp);
+        marker.store_at(offset, self.epoch, None)
     }
 
     fn fill(&mut self, offsets: Range<Offset>) {
@@ -292,7 +297,7 @@ impl<'a> LogRebuilder<'a> {
     ) -> Result<(), MaintenanceError> {
         let mut base = pieces.by_start.keys().next().copied().unwrap_or(0);
         let mut builder =
-            RemoteSegmentBuilder::new(leadership, number, base, self.index_interval_bytes);
+            RemoteSegmentBuilder::new(leadership, number, base, Some(DEFAULT_INDEX_INTERVAL_BYTES));
         for (start, piece) in &pieces.by_start {
             let mut removals = self.removals.values().flatten();
             let has_removal = removals.any(|it| it.start < piece.end() && *start < it.end);
@@ -302,8 +307,12 @@ impl<'a> LogRebuilder<'a> {
                 self.roll(&mut builder);
                 self.rebuilt.image.prefix.segments.push(*segment);
                 base = segment.end;
-                builder =
-                    RemoteSegmentBuilder::new(leadership, number, base, self.index_interval_bytes);
+                builder = RemoteSegmentBuilder::new(
+                    leadership,
+                    number,
+                    base,
+                    Some(DEFAULT_INDEX_INTERVAL_BYTES),
+                );
                 continue;
             }
             for batch in piece.batches(bucket, self.id)? {

@@ -12,12 +12,13 @@ use core::cmp::Reverse;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::access::{BucketAccess, EMPTY_DIRECTORY_BYTES, MaintenanceError};
+use super::access::{BucketAccess, MaintenanceError};
 use super::inspection::Inspection;
 use super::object_scan::{FoundBatch, Layout, ObjectScan, take_tail_length, undo_bit_flip};
 use crate::batch::StoredBatch;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, CRC_BYTES, HEAD_BYTES};
 use crate::cluster::chain::{changes, evidence};
+use crate::cluster::confirmed_read::EMPTY_DIRECTORY_BYTES;
 use crate::cluster::keys::{self, SharedObjectId};
 use crate::cluster::logs::checkpoint_format::{self, PartKey};
 use crate::cluster::logs::image::{BucketLogImage, BucketLogImages};
@@ -258,7 +259,6 @@ impl Search<'_, '_, '_> {
             return Ok(None);
         }
         let kinds = [
-            BucketObjectKind::CheckpointV1,
             BucketObjectKind::Checkpoint,
             BucketObjectKind::CheckpointV3,
             BucketObjectKind::LayeredCheckpoint,

@@ -2,7 +2,7 @@
 //!
 //! Damaged metadata objects are replaced from their copies. To repair logs, the repair acts as a
 //! broker: it joins the cluster and thereby leads every partition, writes one checkpoint of all
-//! logs, and leaves. Every step leaves a bucket that brokers of any release can use, and the
+//! logs, and leaves. Every step leaves a bucket that brokers can use, and the
 //! conditional PUTs of the metadata detect a broker that starts in the meantime. Brokers later
 //! delete the objects that the checkpoint has replaced.
 
@@ -26,7 +26,7 @@ use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::remote_segment::RemoteSegment;
 use crate::cluster::logs::shared_object;
-use crate::cluster::metadata::entry::{self, BrokerProperties, MetadataEntry};
+use crate::cluster::metadata::entry::{self, BrokerProperties, FORMAT, MetadataEntry};
 use crate::cluster::metadata::scan::{MetadataDamage, is_placeholder, repack};
 use crate::cluster::{BrokerRegistration, BucketOp, Incarnation, Leadership, keys};
 use crate::damage::{Impact, RepairReport};
@@ -158,12 +158,19 @@ impl RepairPlan {
             self.steps.push(RepairStep::Seal(interrupted.incarnation));
             entries.push(MetadataEntry::End { incarnation: interrupted.incarnation, end: 0 });
         }
+        let format = inspection.state.format();
+        if format < FORMAT {
+            self.report
+                .actions
+                .push(format!("upgrade the bucket from format {format} to {FORMAT}"));
+            entries.push(MetadataEntry::Bootstrap { format: FORMAT });
+        }
         let host = REPAIR_HOST.into();
         let listeners = String::new();
         let member = BrokerRegistration { id: REPAIR_NODE, host, port: 0, listeners };
         entries.push(MetadataEntry::Join {
             member,
-            properties: BrokerProperties::default(),
+            properties: BrokerProperties { format_max: FORMAT, ..BrokerProperties::default() },
             process: Default::default(),
         });
         self.append_metadata(incarnation.0, Incarnation(0), &entries);
@@ -183,7 +190,7 @@ impl RepairPlan {
         if let Some(history) = &history {
             correct_transactions(inspection, history, &mut images, &mut self.report);
         }
-        let mut encoder = CheckpointEncoder::new(inspection.state.format());
+        let mut encoder = CheckpointEncoder::default();
         let mut copies = ChunkMap::new();
         for (leadership, mut image) in images.into_values() {
             reference_copies(leadership.partition, &mut image, incarnation, &mut copies);
@@ -192,7 +199,7 @@ impl RepairPlan {
         self.steps.extend(copies.into_values().map(RepairStep::Copy));
         let key = keys::checkpoint(incarnation, 0);
         self.report.actions.push(format!("write {key}, which replaces all journals"));
-        let header = ObjectHeader { kind: encoder.kind, writer: incarnation, nonce: 0 };
+        let header = ObjectHeader { kind: CheckpointEncoder::KIND, writer: incarnation, nonce: 0 };
         self.steps.push(RepairStep::Create(key, join(&envelope::pack(header, encoder.finish()))));
         self.steps.push(RepairStep::Seal(incarnation));
         let through = incarnation.0 + 1;
@@ -222,9 +229,8 @@ impl RepairPlan {
         let number = REPAIR_NUMBER | inspection.state.next();
         let pieces = LogPieces::collect(bucket, id, salvaged, &inspection.interrupted)?;
         let before: Vec<_> = log.image.object_keys(id).chain(pieces.unreferenced.clone()).collect();
-        let mut rebuilt =
-            LogRebuilder::new(id, partition.clone(), log, inspection.state.format(), history)
-                .run(bucket, log, pieces, epoch, number)?;
+        let mut rebuilt = LogRebuilder::new(id, partition.clone(), log, history)
+            .run(bucket, log, pieces, epoch, number)?;
         let producers = &mut rebuilt.image.prefix.log_state.producers;
         *producers = with_latest_producers_kept(core::mem::take(producers), self.now_ms);
         for damage in &log.damage {

@@ -16,7 +16,6 @@ use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::takeover::Takeover;
 use crate::cluster::metadata::brokers_and_leaders::JournalSpan;
-use crate::cluster::metadata::entry::FORMAT_3;
 use crate::cluster::{BucketOp, BucketOutcome, Leadership, keys};
 use crate::txn::history::TxnHistory;
 use crate::types::PartitionId;
@@ -149,10 +148,11 @@ fn assemble(
 
 /// Returns a checkpoint without layers that has only these entries. It is never stored.
 fn checkpoint_of(entries: &ExactEntries) -> Bytes {
-    let mut encoder = CheckpointEncoder::new(FORMAT_3);
+    let mut encoder = CheckpointEncoder::default();
     for (log, image) in &entries.images {
         encoder.put(*log, image.log_start, &image.prefix, &image.tail);
     }
-    let header = ObjectHeader { kind: encoder.kind, writer: entries.incarnation, nonce: 0 };
+    let header =
+        ObjectHeader { kind: CheckpointEncoder::KIND, writer: entries.incarnation, nonce: 0 };
     join(&envelope::pack(header, encoder.finish()))
 }

@@ -22,8 +22,6 @@ pub(crate) struct MembershipConfig {
     /// The names of the locks that this process holds for as long as it runs.
     pub(super) locks: Vec<String>,
     pub(super) has_journal_bucket: bool,
-    /// The format of a new bucket, and the one to which an older bucket is upgraded.
-    pub(super) format: Option<i16>,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
     /// The minimum interval between two journal objects.
@@ -68,7 +66,6 @@ impl MembershipConfig {
             locks,
             has_journal_bucket: journal_bucket.is_some_and(|url| !url.is_empty()),
             skipped_producer_ids: config.skipped_producer_ids(),
-            format: config.verdict_bucket_format,
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
@@ -88,7 +85,6 @@ impl MembershipConfig {
                 },
                 producer_id_expiration_ms: config.producer_id_expiration_ms.into(),
                 now_ms: 0,
-                format: 0,
             },
             download_cache_bytes: config.verdict_bucket_cache_bytes / 2,
             entropy: config.entropy,

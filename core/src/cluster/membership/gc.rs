@@ -11,14 +11,15 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use verdict_collections::ChunkSet;
+use verdict_collections::ChunkMap;
 
 use super::RetriedOpKind;
 use super::outbox::Outbox;
 use super::view::ClusterView;
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::chain::envelope::{self, BucketObjectKind};
 use crate::cluster::chain::evidence::UNCOMMITTED_MAX;
-use crate::cluster::metadata::entry::{FORMAT_2, MetadataEntry};
+use crate::cluster::metadata::entry::MetadataEntry;
 use crate::cluster::retry_queue::RetryQueue;
 use crate::cluster::{BucketOp, BucketOutcome, keys};
 use crate::invariants::impossible;
@@ -33,9 +34,8 @@ const IN_FLIGHT_MAX: usize = 8;
 struct GcPrefix {
     /// The metadata entry that records the completed deletion.
     entry: MetadataEntry,
-    /// Keys that may hold a seal, and so must be read before they are deleted. A bad read is
-    /// repeated once, and removes the key.
-    possible_seals: ChunkSet<String>,
+    /// Keys that may hold a seal, and so must be read before they are deleted.
+    possible_seals: ChunkMap<String, BadReads>,
     ops: Vec<BucketOp>,
     /// Whether an object could not be deleted. The next round then tries again.
     has_failed: bool,
@@ -83,9 +83,7 @@ impl GarbageCollector {
                 let is_incarnation = |it: &&mut GcPrefix| {
                     matches!(it.entry, MetadataEntry::IncarnationCollected { .. })
                 };
-                if let Some(prefix) = self.due.iter_mut().find(is_incarnation)
-                    && view.state.format() > FORMAT_2
-                {
+                if let Some(prefix) = self.due.iter_mut().find(is_incarnation) {
                     prefix.ops.push(BucketOp::List { folder: keys::SHARED.into() });
                 }
             }
@@ -115,7 +113,8 @@ impl GarbageCollector {
             // A LIST of the whole incarnation may omit the objects that a checkpoint covers.
             let whole = BucketOp::List { folder: keys::incarnation(incarnation) };
             let prefixes = whole.journal_list_prefixes().into_iter().flatten();
-            let possible_seals = numbers.map(|number| keys::journal(incarnation, number)).collect();
+            let seal_keys = numbers.map(|number| keys::journal(incarnation, number));
+            let possible_seals = seal_keys.map(|key| (key, BadReads::default())).collect();
             GcPrefix {
                 entry: MetadataEntry::IncarnationCollected { incarnation },
                 possible_seals,
@@ -125,7 +124,7 @@ impl GarbageCollector {
         });
         let topics = view.state.removed().iter().map(|&id| GcPrefix {
             entry: MetadataEntry::TopicCollected { id },
-            possible_seals: ChunkSet::new(),
+            possible_seals: ChunkMap::new(),
             has_failed: false,
             ops: list(keys::topic(id)),
         });
@@ -157,7 +156,7 @@ impl GarbageCollector {
         };
         match outcome {
             BucketOutcome::Keys(keys) => ops.extend(keys.into_iter().map(|key| {
-                if possible_seals.contains(&key) {
+                if possible_seals.contains_key(&key) {
                     BucketOp::Get { key }
                 } else {
                     BucketOp::Delete { key }
@@ -171,9 +170,16 @@ impl GarbageCollector {
                 Ok((header, _)) if header.kind != BucketObjectKind::Seal => {
                     ops.push(BucketOp::Delete { key });
                 }
-                Err(_) if possible_seals.remove(&key) => ops.push(BucketOp::Get { key }),
-                // An object whose second read is bad too may have been a seal.
-                _ => {}
+                Ok(_) => {}
+                Err(_) => {
+                    let reads = possible_seals.get_mut(&key).expect("only these keys are read");
+                    match reads.add(ReadDigest::of(Some(&bytes))) {
+                        // The damaged object may have been a seal.
+                        Agreement::Confirmed => {}
+                        Agreement::ReadAgain => ops.push(BucketOp::Get { key }),
+                        Agreement::Unstable => *has_failed = true,
+                    }
+                }
             },
             _ => {}
         }

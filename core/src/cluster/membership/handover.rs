@@ -156,7 +156,7 @@ impl Membership {
 
     fn write_handover_objects(&mut self, now: Timestamp) {
         let view = &mut self.view;
-        if view.handover.objects_until.is_some() || !view.config.policy.has_layers() {
+        if view.handover.objects_until.is_some() {
             return;
         }
         view.handover.objects_until =

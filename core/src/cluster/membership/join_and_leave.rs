@@ -109,8 +109,7 @@ impl Membership {
             }
             MembershipPhase::ReadingMetadata if has_metadata && self.view.state.next() == 0 => {
                 let records = self.view.config.bootstrap_records.clone();
-                let format = self.view.config.format.unwrap_or(FORMAT);
-                self.out.metadata.submit(MetadataEntry::Bootstrap { format });
+                self.out.metadata.submit(MetadataEntry::Bootstrap { format: FORMAT });
                 self.out.metadata.submit(MetadataEntry::Records { proposal: u64::MAX, records });
                 self.view.phase = MembershipPhase::Bootstrapping;
             }
@@ -200,7 +199,6 @@ impl Membership {
         self.startup.begin(now, &self.view);
         self.notify_all_leaders(now);
         self.members_changed(now);
-        self.format_status.update(&self.view, &mut self.out);
     }
 
     /// Ends the incarnation after its journal was sealed. Its uncommitted turns will never be

@@ -6,14 +6,16 @@
 //! * The bucket must not be retired. `verdict retire` creates a marker and then appends an empty object,
 //!   after which the process reads the marker. The driver has read it before the first join.
 //! * The process must [use the journal bucket of the live brokers](super::journal_check).
+//! * Every member must [read the format that the process writes](super::format_upgrade).
 
 use alloc::vec::Vec;
 
 use super::join_and_leave::MembershipPhase;
 use super::op_kind::RetriedOpKind;
+use super::outbox::Outbox;
 use super::{Membership, MembershipOutput};
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::{BucketOp, BucketOutcome, keys};
+use crate::cluster::{BucketOp, BucketOutcome, Incarnation, keys};
 use crate::time::Timestamp;
 
 /// What the process knows about the marker of a retired bucket.
@@ -28,7 +30,8 @@ enum RetirementMarker {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct JoinGate {
-    /// The `Join` entry and the `End` entry of the predecessor, until they are written.
+    /// The `End` entries of the members that the process has sealed, the upgrade of the format and the
+    /// `Join` entry, until they are written.
     entries: Vec<MetadataEntry>,
     /// Whether the writer of the metadata has them.
     is_open: bool,
@@ -38,6 +41,12 @@ pub(super) struct JoinGate {
 impl JoinGate {
     pub(super) const fn is_holding(&self) -> bool {
         !self.entries.is_empty()
+    }
+
+    /// Returns whether it holds the `End` entry of an incarnation.
+    pub(super) fn ends(&self, incarnation: Incarnation) -> bool {
+        let mut entries = self.entries.iter();
+        entries.any(|it| matches!(it, MetadataEntry::End { incarnation: ended, .. } if *ended == incarnation))
     }
 
     pub(super) const fn read_marker_again(&mut self) {
@@ -53,7 +62,10 @@ impl JoinGate {
         }
     }
 
-    pub(super) fn clear(&mut self) {
+    /// Withdraws the entries. An `End` entry that the writer already has is still true, so it stays.
+    pub(super) fn clear(&mut self, out: &mut Outbox) {
+        out.metadata
+            .retain(|it| matches!(it, MetadataEntry::End { .. }) || !self.entries.contains(it));
         self.entries.clear();
     }
 }
@@ -64,14 +76,21 @@ impl Membership {
         if self.gate.is_open {
             self.out.metadata.submit(entry.clone());
         }
-        self.gate.entries.push(entry);
+        // A `Join` entry has no effect while the predecessor is a member.
+        let is_end = |it: &MetadataEntry| matches!(it, MetadataEntry::End { .. });
+        let entries = &mut self.gate.entries;
+        let at = if is_end(&entry) { entries.partition_point(is_end) } else { entries.len() };
+        entries.insert(at, entry);
     }
 
     /// Submits or withdraws the entries. Call this after every metadata object, before the next PUT.
     pub(super) fn update_gate(&mut self, now: Timestamp) {
         self.advance_journal_check(now);
+        self.monitor_older_members(now);
+        let may_join = self.gate.is_holding()
+            && self.journal_check.has_passed(&self.view)
+            && self.older_members().next().is_none();
         let gate = &mut self.gate;
-        let may_join = gate.is_holding() && self.journal_check.has_passed(&self.view);
         if may_join && gate.marker == RetirementMarker::Unknown {
             let id = self.out.next_number();
             gate.marker = RetirementMarker::Reading(id);

@@ -26,11 +26,9 @@ use super::join_and_leave::MembershipPhase;
 use super::op_kind::{BucketOpKind, CheckOpKind, Exchange, RetriedOpKind};
 use super::outbox::Outbox;
 use super::probe::ProbeCleanup;
-use super::replacement::joining_process;
 use super::view::ClusterView;
 use crate::cluster::chain::failure_detector::{FailureDetector, SealWriter};
 use crate::cluster::metadata::entry::MetadataEntry;
-use crate::cluster::peer_protocol::JOURNAL_CHECK_REVISION;
 use crate::cluster::{BucketOp, BucketOutcome, BucketResult, Incarnation, keys};
 use crate::time::Timestamp;
 
@@ -40,12 +38,39 @@ const FAILURES_MAX: u32 = 2;
 /// What the joining process knows about a live broker.
 #[derive(Clone, Debug)]
 enum Member {
-    Reading,
-    /// Its release does not respond.
-    Older,
     Unasked,
     Asked(Box<FailureDetector>),
     Sealed,
+}
+
+/// The stage of this process's challenge, with its token.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Idle,
+    WritingToken(u128),
+    WritingChallenge(u128),
+    AwaitingResponse(u128),
+    ReadingReply(u128),
+    /// This broker has confirmed the journal bucket, which counts while it is live.
+    Confirmed(Incarnation),
+}
+
+impl Stage {
+    const fn token(self) -> Option<u128> {
+        match self {
+            Self::WritingToken(token)
+            | Self::WritingChallenge(token)
+            | Self::AwaitingResponse(token)
+            | Self::ReadingReply(token) => Some(token),
+            Self::Idle | Self::Confirmed(_) => None,
+        }
+    }
+
+    /// Returns whether a new challenge may replace the current one.
+    const fn may_restart(self) -> bool {
+        matches!(self, Self::Idle | Self::AwaitingResponse(_) | Self::Confirmed(_))
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -53,11 +78,7 @@ pub(super) struct JournalCheck {
     members: ChunkMap<Incarnation, Member>,
     /// The live incarnations whose process is known to have ended.
     dead: ChunkSet<Incarnation>,
-    token: Option<u128>,
-    /// Whether the token or its challenge is being written, or its reply is being read.
-    is_busy: bool,
-    /// The broker that has confirmed the journal bucket.
-    confirmed_by: Option<Incarnation>,
+    stage: Stage,
     failures: u32,
 }
 
@@ -81,10 +102,10 @@ impl JournalCheck {
     pub(super) fn has_passed(&self, view: &ClusterView) -> bool {
         let is_excused = |incarnation| {
             self.dead.contains(&incarnation)
-                || matches!(self.members.get(&incarnation), Some(Member::Older | Member::Sealed))
+                || matches!(self.members.get(&incarnation), Some(Member::Sealed))
         };
         !view.config.has_journal_bucket
-            || self.confirmed_by.is_some_and(|it| view.state.is_live(it))
+            || matches!(self.stage, Stage::Confirmed(it) if view.state.is_live(it))
             || view.incarnations().all(|(incarnation, _)| is_excused(incarnation))
     }
 
@@ -139,8 +160,8 @@ impl JournalCheck {
     }
 
     fn discard_token(&mut self, now: Timestamp, cleanup: &mut ProbeCleanup, out: &mut Outbox) {
-        self.is_busy = false;
-        if let Some(token) = self.token.take() {
+        if let Some(token) = self.stage.token() {
+            self.stage = Stage::Idle;
             out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Challenge { .. }));
             cleanup.add_shared(now, [token_key(token), reply_key(token)]);
         }
@@ -158,16 +179,17 @@ impl JournalCheck {
             match *entry {
                 MetadataEntry::Challenge { token, dead } => {
                     self.dead.extend(dead);
-                    if self.token == Some(token) {
+                    if self.stage.token() == Some(token) {
+                        self.stage = Stage::AwaitingResponse(token);
                         self.wait_for_responses(view);
                     } else if let Some(from) = own.filter(|it| view.state.is_live(*it)) {
                         let read = BucketOp::look_for(token_key(token));
                         push(out, CheckOpKind::ReadToken(Exchange { token, from }), read);
                     }
                 }
-                MetadataEntry::Response { token, from } if self.token == Some(token) => {
+                MetadataEntry::Response { token, from } if self.stage.token() == Some(token) => {
                     self.stop_waiting(out);
-                    self.is_busy = true;
+                    self.stage = Stage::ReadingReply(token);
                     let read = BucketOp::look_for(reply_key(token));
                     push(out, CheckOpKind::ReadReply(Exchange { token, from }), read);
                 }
@@ -181,7 +203,6 @@ impl JournalCheck {
     }
 
     fn wait_for_responses(&mut self, view: &ClusterView) {
-        self.is_busy = false;
         for broker in view.state.members().values() {
             if let Some(member @ Member::Unasked) = self.members.get_mut(&broker.incarnation) {
                 // No ping announces the challenge, so the broker first has to poll.
@@ -215,23 +236,17 @@ impl Membership {
             return;
         }
         for (incarnation, _) in view.incarnations().filter(|it| !check.dead.contains(&it.0)) {
-            if !check.members.contains_key(&incarnation) {
-                check.members.insert(incarnation, Member::Reading);
-                let read = BucketOp::Get { key: keys::metadata(incarnation.0) };
-                push(out, CheckOpKind::ReadJoin(incarnation), read);
-            }
+            check.members.entry(incarnation).or_insert(Member::Unasked);
         }
-        let is_reading = check.members.values().any(|it| matches!(it, Member::Reading));
         let has_unasked = check.members.values().any(|it| matches!(it, Member::Unasked));
-        if has_unasked && !is_reading && !check.is_busy {
+        if has_unasked && check.stage.may_restart() {
             tracing::info!(
                 "waiting until a live broker confirms the journal bucket, or all their journals in it stop for a lease"
             );
             check.stop_waiting(out);
             check.discard_token(now, probe_cleanup, out);
             let token = self.ids.next_id().0;
-            check.token = Some(token);
-            check.is_busy = true;
+            check.stage = Stage::WritingToken(token);
             push(out, CheckOpKind::WriteToken(token), create(token_key(token)));
         }
     }
@@ -244,23 +259,19 @@ impl Membership {
     ) {
         let Self { journal_check: check, view, out, .. } = self;
         match kind {
-            CheckOpKind::ReadJoin(incarnation) => {
-                let process = joining_process(outcome, incarnation);
-                let is_older = process.is_some_and(|it| it.revision < JOURNAL_CHECK_REVISION);
-                if let Some(member) = check.members.get_mut(&incarnation) {
-                    *member = if is_older { Member::Older } else { Member::Unasked };
-                }
-            }
-            CheckOpKind::WriteToken(token) if check.token == Some(token) => {
+            CheckOpKind::WriteToken(token) if check.stage == Stage::WritingToken(token) => {
+                check.stage = Stage::WritingChallenge(token);
                 let predecessor = view.state.members().get(&view.config.member.id);
                 let dead =
                     predecessor.map(|it| it.incarnation).filter(|it| check.dead.contains(it));
                 out.metadata.submit(MetadataEntry::Challenge { token, dead });
             }
-            CheckOpKind::ReadReply(Exchange { token, from }) if check.token == Some(token) => {
+            CheckOpKind::ReadReply(Exchange { token, from })
+                if check.stage == Stage::ReadingReply(token) =>
+            {
                 check.discard_token(now, &mut self.probe_cleanup, out);
                 let has_reply = outcome != BucketOutcome::Absent;
-                check.confirmed_by = has_reply.then_some(from);
+                check.stage = if has_reply { Stage::Confirmed(from) } else { Stage::Idle };
                 check.failures = if has_reply { 0 } else { check.failures + 1 };
                 if check.failures == FAILURES_MAX {
                     self.refuse_to_join(

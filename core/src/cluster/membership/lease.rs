@@ -2,9 +2,6 @@
 //!
 //! No broker seals an incarnation until a lease has passed since the PUT of its newest committed
 //! object started. Each broker publishes its lease when it joins, and the others use that value.
-//!
-//! Brokers of release 1a65ad1 publish no lease, and apply their own to all brokers. While one of
-//! them is live, this broker assumes a long lease for it and relies only on a short one for itself.
 
 use super::Membership;
 use super::join_and_leave::MembershipPhase;
@@ -15,30 +12,21 @@ use crate::time::{Now, Timestamp};
 
 /// The lower bound of the limit on uncommitted bytes.
 const WAITING_BYTES_MIN: u64 = 2 << 20;
-/// The default of `verdict.lease.ms` in release 1a65ad1.
+/// The lease of a member that has published none: a repair, or a broker of release 0.1.1, which had this default.
 const UNPUBLISHED_LEASE_MS: u64 = 6_000;
-/// The shortest lease that a broker of release 1a65ad1 is assumed to apply to this broker.
-const UNPUBLISHED_LEASE_MS_MIN: u64 = 1_000;
 
 /// The durations that follow from the leases of all live brokers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leases {
-    /// The time without a journal object before which no broker seals this one.
-    pub(super) own_ms: u64,
     /// The longest lease of any broker, including this one.
     pub(super) longest_ms: u64,
 }
 
 impl Leases {
     pub(super) fn new(configured_ms: u64, state: &ClusterMetadata) -> Self {
-        let mut leases = Self { own_ms: configured_ms, longest_ms: configured_ms };
-        for published in state.members().values().map(|broker| broker.properties.lease_ms) {
-            leases.longest_ms = leases.longest_ms.max(published.unwrap_or(UNPUBLISHED_LEASE_MS));
-            if published.is_none() {
-                leases.own_ms = configured_ms.min(UNPUBLISHED_LEASE_MS_MIN);
-            }
-        }
-        leases
+        let published = state.members().values().map(|broker| broker.properties.lease_ms);
+        let leases = published.map(|lease_ms| lease_ms.unwrap_or(UNPUBLISHED_LEASE_MS));
+        Self { longest_ms: leases.fold(configured_ms, u64::max) }
     }
 
     /// Returns the lease of a live broker.
@@ -56,7 +44,7 @@ impl Membership {
         let before = core::mem::replace(&mut self.now, now);
         self.view.config.policy.now_ms = now.wall_ms;
         let by_wall_ms = u64::try_from(now.wall_ms.saturating_sub(before.wall_ms)).unwrap_or(0);
-        if by_wall_ms <= now.at.ms_since(before.at) + self.view.leases.own_ms / 20 {
+        if by_wall_ms <= now.at.ms_since(before.at) + self.view.config.lease_ms / 20 {
             return;
         }
         self.wake();
@@ -69,6 +57,9 @@ impl Membership {
         for (_, detector) in self.journal_check.detectors() {
             detector.on_clock_stopped();
         }
+        for (_, detector) in self.format_upgrade.detectors() {
+            detector.on_clock_stopped();
+        }
         if let MembershipPhase::SealingPredecessor(_, detector) = &mut self.view.phase {
             detector.on_clock_stopped();
         }
@@ -79,7 +70,7 @@ impl Membership {
         // A broker that has left gave up all its partitions beforehand.
         let Some(journal) = &self.view.journal else { return self.view.phase.is_leaving() };
         let is_leased =
-            |at: Timestamp| now < at.after_ms(self.view.leases.own_ms) || at >= known_at;
+            |at: Timestamp| now < at.after_ms(self.view.config.lease_ms) || at >= known_at;
         journal.lease_renewed_at().is_some_and(is_leased)
     }
 

@@ -100,10 +100,15 @@ impl Membership {
         let members: Vec<_> = self.view.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);
         let pause_ms = super::pause::requested_pause_ms(&entries);
+        let former_format = self.view.state.format();
         let deltas = match self.view.state.apply(writer, entries) {
             Ok(deltas) => deltas,
             Err(other) => return self.fail_on_bad_metadata(&other.to_string()),
         };
+        if is_own && (1..self.view.state.format()).contains(&former_format) {
+            mark!(BucketFormatUpgraded);
+            tracing::info!(former_format, format = self.view.state.format(), "upgraded the bucket");
+        }
         self.pause_journal(now, pause_ms);
         if is_urgent {
             self.reachability.propagate_metadata(now, &self.view);
@@ -125,7 +130,6 @@ impl Membership {
         if !self.view.incarnations().eq(members) {
             self.members_changed(now);
         }
-        self.format_status.update(&self.view, &mut self.out);
         if is_own {
             self.write_snapshot_if_due();
         }
@@ -276,7 +280,6 @@ impl Membership {
             self.brokers =
                 self.view.state.members().values().map(|it| it.registration.clone()).collect();
             self.out.notify_broker(MembershipEvent::Racks(self.view.state.racks()));
-            self.out.notify_broker(MembershipEvent::OldestBroker(self.view.state.oldest_broker()));
         }
         self.notify_departed_brokers();
         let members = self.brokers.iter().map(BrokerEndpoint::from).collect();

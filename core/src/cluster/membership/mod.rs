@@ -49,7 +49,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use self::become_leader::Startup;
 pub(crate) use self::config::MembershipConfig;
 use self::damage_reports::DamageReports;
-use self::format_upgrade::FormatStatus;
+use self::format_upgrade::FormatUpgrade;
 use self::gc::GarbageCollector;
 use self::health::Stalls;
 use self::isolation::Isolation;
@@ -142,7 +142,7 @@ pub(crate) struct Membership {
     view: ClusterView,
     ids: IdGenerator,
     probe_cleanup: ProbeCleanup,
-    format_status: FormatStatus,
+    format_upgrade: FormatUpgrade,
     /// The live brokers, as last reported to the local broker.
     brokers: Vec<BrokerRegistration>,
     departed: Vec<super::DepartedBroker>,
@@ -185,7 +185,7 @@ impl Membership {
         Self {
             ids: IdGenerator::new(config.entropy),
             probe_cleanup: ProbeCleanup::default(),
-            format_status: FormatStatus::default(),
+            format_upgrade: FormatUpgrade::default(),
             brokers: Vec::new(),
             departed: Vec::new(),
             advertised: Vec::new(),
@@ -353,8 +353,7 @@ impl Membership {
         if self.view.phase.is_leaving() {
             return;
         }
-        self.out.metadata.retain(|entry| !matches!(entry, MetadataEntry::Join { .. }));
-        self.gate.clear();
+        self.gate.clear(&mut self.out);
         self.retry_at = Timestamp::default();
         if let MembershipPhase::Probing(probe) = &self.view.phase {
             self.probe_cleanup.add_own(self.now.at, probe);

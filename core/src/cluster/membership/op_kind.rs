@@ -21,6 +21,8 @@ pub(super) enum BucketOpKind {
     FailureDetector(Incarnation),
     /// The failure detector of a broker that has not responded to the check of the journal bucket.
     AskedBroker(Incarnation),
+    /// The failure detector of a member that cannot read the newest bucket format.
+    OlderMember(Incarnation),
     /// One attempt of the retried operation with this id.
     RetriedOpKind(u64),
 }
@@ -61,8 +63,6 @@ pub(super) enum RetriedOpKind {
 /// The purpose of an operation of the check of the journal bucket.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum CheckOpKind {
-    /// A read of the entry in which a live broker has published its revision.
-    ReadJoin(Incarnation),
     WriteToken(u128),
     ReadReply(Exchange),
     /// The operations of the broker that responds.

@@ -129,7 +129,6 @@ impl Membership {
             self.out.emit(BucketOpKind::FailureDetector(incarnation), op);
         }
         self.advance_takeovers(now);
-        self.view.config.policy.format = self.view.state.format();
         let is_taking_over = !self.takeovers.is_empty() || !self.takeover_queue.is_empty();
         self.led.maintain(now, node, is_taking_over, &self.view, &mut self.out);
         self.gc.advance(now, &self.view, &mut self.out);
@@ -232,6 +231,7 @@ impl Membership {
             self.shutdown.map(Shutdown::next_timeout),
             self.probe_cleanup.next_timeout(),
             self.journal_check.next_timeout(),
+            self.format_upgrade.next_timeout(),
             metadata,
             detectors.min(),
             self.balance_at(),
@@ -322,6 +322,9 @@ impl Membership {
                 if self.journal_check.has_sealed(incarnation) {
                     self.gate.read_marker_again();
                 }
+            }
+            BucketOpKind::OlderMember(incarnation) => {
+                self.on_older_member_result(now, incarnation, result);
             }
             BucketOpKind::RetriedOpKind(number) => {
                 if let Some((retried, outcome)) = self.out.retries.on_result(now, number, result) {

@@ -205,7 +205,7 @@ impl Reachability {
     }
 
     fn send_pings(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
-        let lease_ms = view.leases.own_ms;
+        let lease_ms = view.config.lease_ms;
         let target_end = self.unpropagated.back().map_or(0, |(end, _)| *end);
         let unmonitored_ms = lease_ms * self.peers.len() as u64 / PINGS_PER_LEASE_MAX;
         for (incarnation, peer) in &mut self.peers {

@@ -13,7 +13,7 @@ use super::Membership;
 use super::join_and_leave::MembershipPhase;
 use super::op_kind::{BucketOpKind, RetriedOpKind};
 use crate::cluster::chain::failure_detector::FailureDetector;
-use crate::cluster::metadata::entry::{self, JoiningProcess, MetadataEntry};
+use crate::cluster::metadata::entry::{self, FORMAT, JoiningProcess, MetadataEntry};
 use crate::cluster::metadata::lookup::VerifiedObject;
 use crate::cluster::peer_protocol::REVISION;
 use crate::cluster::{BucketOp, BucketOutcome, Incarnation, keys};
@@ -37,10 +37,7 @@ pub(super) struct Succession {
 }
 
 /// Returns what a process has published about itself, from the read of the object in which it joined.
-pub(super) fn joining_process(
-    outcome: BucketOutcome,
-    incarnation: Incarnation,
-) -> Option<JoiningProcess> {
+fn joining_process(outcome: BucketOutcome, incarnation: Incarnation) -> Option<JoiningProcess> {
     let object = VerifiedObject::new(outcome.into_bytes()?, incarnation.0).ok()?;
     entry::decode(&object.content).ok()?.into_iter().find_map(|entry| match entry {
         MetadataEntry::Join { process, .. } => Some(process),
@@ -106,6 +103,9 @@ impl Membership {
 
     /// Writes the `Join` entry, which takes effect if the node id is free by then.
     pub(super) fn join(&mut self, replaces: Option<Incarnation>) {
+        if self.view.state.format() < FORMAT {
+            self.submit_through_gate(MetadataEntry::Bootstrap { format: FORMAT });
+        }
         self.submit_through_gate(MetadataEntry::Join {
             member: self.view.config.member.clone(),
             properties: self.view.config.properties.clone(),

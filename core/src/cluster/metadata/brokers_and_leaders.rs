@@ -20,7 +20,7 @@ use crate::cluster::metadata::entry::{BrokerProperties, FORMAT, FORMAT_2, Metada
 use crate::cluster::{BrokerRegistration, Incarnation, Leadership, NodeId, PartitionLeader};
 use crate::metadata::assignment::PARTITION_CHANGE;
 use crate::metadata::records::MetadataRecord;
-use crate::metadata::{CompactedLog, LogRecord, OldestBroker, assignment};
+use crate::metadata::{CompactedLog, LogRecord, assignment};
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// A cap on a broker's load. It is above any real load, and low enough that the sum over all
@@ -80,7 +80,7 @@ pub(crate) enum MetadataDelta {
 
 /// The error for a bucket whose format this release does not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unsupported bucket format {0}; this release supports formats up to {FORMAT}")]
+#[error("unsupported bucket format {0}; this release supports formats {FORMAT_2} to {FORMAT}")]
 pub(crate) struct UnsupportedBucketFormat(i16);
 
 /// The cluster metadata state, which is the same on all brokers.
@@ -115,9 +115,9 @@ impl ClusterMetadata {
         self.next
     }
 
-    /// Returns the format in which brokers write to the bucket.
-    pub(crate) fn format(&self) -> i16 {
-        self.format.max(FORMAT_2)
+    /// Returns the newest format of any object in the bucket, or 0 before the first metadata object.
+    pub(crate) const fn format(&self) -> i16 {
+        self.format
     }
 
     pub(crate) const fn members(&self) -> &ChunkMap<NodeId, LiveBroker> {
@@ -145,18 +145,10 @@ impl ClusterMetadata {
         live.chain(self.ended_leases.values().copied()).max().unwrap_or(0)
     }
 
-    /// Returns the racks of the live brokers. Only a broker of format 3 or later publishes a rack,
-    /// so all of these brokers support fetching from a follower.
+    /// Returns the racks of the live brokers that have one.
     pub(crate) fn racks(&self) -> ChunkMap<NodeId, alloc::string::String> {
-        let current = self.members.iter().filter(|(_, it)| it.properties.format_max > FORMAT_2);
-        current.filter_map(|(node, it)| Some((*node, it.properties.rack.clone()?))).collect()
-    }
-
-    /// Returns the live broker with the earliest release.
-    pub(crate) fn oldest_broker(&self) -> Option<OldestBroker> {
         let all = self.members.iter();
-        let all = all.map(|(&node, it)| OldestBroker { node, format: it.properties.format_max });
-        all.min_by_key(|it| it.format)
+        all.filter_map(|(node, it)| Some((*node, it.properties.rack.clone()?))).collect()
     }
 
     /// Returns whether an incarnation is live.
@@ -237,7 +229,7 @@ impl ClusterMetadata {
         let mut deltas = Vec::new();
         for entry in entries {
             match entry {
-                MetadataEntry::Bootstrap { format: format @ 1..=FORMAT } => {
+                MetadataEntry::Bootstrap { format: format @ FORMAT_2..=FORMAT } => {
                     self.format = self.format.max(format);
                 }
                 MetadataEntry::PauseJournals { .. }

@@ -17,15 +17,13 @@ use crate::codec::{
 };
 use crate::types::{PartitionId, TopicId};
 
-/// The newest bucket format, which a new bucket gets.
+/// The only bucket format that is written.
 pub(crate) const FORMAT: i16 = 4;
-/// The newest format that release 6a4f516c supports.
-pub(crate) const FORMAT_3: i16 = 3;
-/// The newest format that release 1a65ad1 supports. A format 1 bucket continues in this format.
+/// The oldest bucket format that is read, which release 0.1.1 wrote.
 pub(crate) const FORMAT_2: i16 = 2;
 
-/// What a broker publishes in its `Join` entry besides its endpoints. Release 1a65ad1 neither
-/// writes nor reads these fields, and its brokers have the default.
+/// What a broker publishes in its `Join` entry besides its endpoints. The entries of release 0.1.1
+/// lack these fields, and get the default.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BrokerProperties {
     /// The newest bucket format that the broker supports.

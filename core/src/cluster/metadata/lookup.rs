@@ -3,7 +3,6 @@
 //! The writer of an object writes the copy afterwards. A copy therefore proves that the object has
 //! existed, but an object may have no copy: its writer may have crashed, or be an earlier release.
 
-use alloc::boxed::Box;
 use alloc::string::String;
 
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use super::entry;
 use crate::cluster::chain::envelope::{self, ObjectHeader};
 use crate::cluster::chain::envelope::{BucketObjectKind, MISSING, ObjectError};
 use crate::cluster::chain::evidence;
-use crate::cluster::{BucketOp, BucketOutcome, Incarnation, keys};
+use crate::cluster::{BucketOp, Incarnation, keys};
 use crate::codec::RecordDecodeError;
 use crate::damage::{Damage, Impact};
 
@@ -71,8 +70,6 @@ pub(super) enum LookupStep {
     Copy(Option<String>),
     /// Read the object, which must exist because it has this copy.
     ObjectAfterCopy(Bytes),
-    /// Repeat this step, whose read returned invalid bytes.
-    Again(Box<Self>),
 }
 
 /// The result of one read of a lookup.
@@ -89,27 +86,16 @@ pub(super) enum LookupResult {
 
 impl LookupStep {
     pub(super) fn op(&self, number: u64) -> BucketOp {
-        if let Self::Again(step) = self {
-            return step.op(number);
-        }
         let is_copy = matches!(self, Self::Copy(_));
         BucketOp::Get {
             key: if is_copy { keys::metadata_copy(number) } else { keys::metadata(number) },
         }
     }
 
-    /// Handles the bytes that the operation of this step has read.
+    /// Handles the bytes that the operation of this step has read. Invalid bytes must have been confirmed.
     pub(super) fn on_read(self, number: u64, bytes: Option<Bytes>) -> LookupResult {
         let verify = |bytes| VerifiedObject::new(bytes, number);
-        let step = match self {
-            Self::Again(step) => *step,
-            step if bytes.clone().is_some_and(|bytes| verify(bytes).is_err()) => {
-                return LookupResult::Continue(Self::Again(Box::new(step)));
-            }
-            step => step,
-        };
-        let (problem, copy) = match (step, bytes) {
-            (Self::Again(_), _) => unreachable!("a step is repeated only once"),
+        let (problem, copy) = match (self, bytes) {
             (Self::Object | Self::Copy(None), None) => return LookupResult::Absent,
             (Self::ObjectOrCopy, None) => return LookupResult::Continue(Self::Copy(None)),
             (Self::Copy(None), Some(copy)) => {
@@ -140,10 +126,9 @@ pub(crate) fn lost(number: u64, problem: &str) -> Damage {
     Damage::new(keys::metadata(number), problem, Impact::CannotStart)
 }
 
-/// Returns whether a GET of a metadata object, copy, bundle or snapshot returned invalid bytes. The
-/// caller repeats it once before it considers the object corrupt.
-pub(crate) fn is_bad_read(op: &BucketOp, outcome: &BucketOutcome) -> bool {
-    let (BucketOp::Get { key }, BucketOutcome::Bytes(bytes)) = (op, outcome) else { return false };
+/// Returns whether a GET of a metadata object, copy, bundle or snapshot returned invalid bytes.
+pub(crate) fn is_bad_read(op: &BucketOp, bytes: &Bytes) -> bool {
+    let BucketOp::Get { key } = op else { return false };
     [keys::METADATA, keys::BUNDLES, keys::SNAPSHOTS].iter().any(|prefix| key.starts_with(prefix))
         && envelope::unpack(bytes).is_err()
 }

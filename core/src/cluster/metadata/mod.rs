@@ -1,14 +1,14 @@
 //! The cluster metadata that all brokers agree on, and the chain of objects that stores it.
 
 pub(super) mod balance;
-pub(super) mod brokers_and_leaders;
-pub(super) mod bundle;
+pub(crate) mod brokers_and_leaders;
+pub(crate) mod bundle;
 pub(super) mod conflicts;
-pub(super) mod entry;
+pub(crate) mod entry;
 pub(crate) mod health_reports;
-pub(super) mod lookup;
-pub(super) mod scan;
-pub(super) mod snapshot;
+pub(crate) mod lookup;
+pub(crate) mod scan;
+pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
-pub(super) mod writer;
+pub(crate) mod writer;

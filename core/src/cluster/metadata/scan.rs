@@ -40,15 +40,13 @@ pub(crate) struct MetadataScan {
 }
 
 impl MetadataScan {
-    /// Reads the chain, calling `perform` for one operation at a time. Brokers may be running:
+    /// Reads the chain, calling `perform` for one operation at a time. It must confirm its reads.
+    ///
+    /// Brokers may be running:
     /// everything that a LIST shows was written after the objects that are then expected to exist.
     pub(crate) fn read<E>(
         perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
     ) -> Result<Self, E> {
-        let mut perform = |op: BucketOp| {
-            let outcome = perform(op.clone())?;
-            if lookup::is_bad_read(&op, &outcome) { perform(op) } else { Ok(outcome) }
-        };
         let mut scan = Self::default();
         let snapshots = snapshot::listed(perform(snapshot::list())?);
         for &number in &snapshots {

@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use crate::cluster::bad_reads::{Agreement, BadReads, ReadDigest};
 use crate::cluster::bucket::{BucketOp, BucketOutcome, BucketResult};
 use crate::cluster::chain::conditional_put::{ConditionalPut, PutStep};
 use crate::cluster::chain::envelope::BucketObjectKind;
@@ -115,6 +116,7 @@ struct MetadataRead {
     is_expected: bool,
     /// Whether the lookup precedes a PUT.
     is_for_write: bool,
+    bad_reads: BadReads,
 }
 
 /// The next object of the chain.
@@ -236,7 +238,13 @@ impl MetadataChain {
         };
         let op = step.op(number);
         let is_expected = number < self.expected_end;
-        self.reading = Some(MetadataRead { step, started_at: now, is_expected, is_for_write });
+        self.reading = Some(MetadataRead {
+            step,
+            started_at: now,
+            is_expected,
+            is_for_write,
+            bad_reads: BadReads::default(),
+        });
         if !is_for_write {
             self.is_announced = false;
         }
@@ -293,7 +301,6 @@ impl MetadataChain {
                 self.next_at = self.backoff.next(now);
                 return (None, None);
             };
-            self.backoff = Backoff::default();
             return (None, self.on_read(now, number, poll_ms, outcome));
         };
         let object = match writing.put.on_result(now, result) {
@@ -313,8 +320,14 @@ impl MetadataChain {
             PutStep::Lost(bytes) => {
                 let step = LookupStep::Object;
                 let started_at = now;
-                self.reading =
-                    Some(MetadataRead { step, started_at, is_expected: true, is_for_write: false });
+                let bad_reads = BadReads::default();
+                self.reading = Some(MetadataRead {
+                    step,
+                    started_at,
+                    is_expected: true,
+                    is_for_write: false,
+                    bad_reads,
+                });
                 self.on_read(now, number, poll_ms, BucketOutcome::Bytes(bytes))
             }
         };
@@ -331,10 +344,24 @@ impl MetadataChain {
         poll_ms: u64,
         outcome: BucketOutcome,
     ) -> Option<MetadataObject> {
-        let read = self.reading.take()?;
         self.next_at = now;
-        match read.step.on_read(number, outcome.into_bytes()) {
-            LookupResult::Continue(step) => self.reading = Some(MetadataRead { step, ..read }),
+        let bytes = outcome.into_bytes();
+        if bytes.clone().is_some_and(|bytes| VerifiedObject::new(bytes, number).is_err()) {
+            match self.reading.as_mut()?.bad_reads.add(ReadDigest::of(bytes.as_ref())) {
+                Agreement::Confirmed => {}
+                Agreement::ReadAgain => return None,
+                Agreement::Unstable => {
+                    self.next_at = self.backoff.next(now);
+                    return None;
+                }
+            }
+        }
+        self.backoff = Backoff::default();
+        let read = self.reading.take()?;
+        match read.step.on_read(number, bytes) {
+            LookupResult::Continue(step) => {
+                self.reading = Some(MetadataRead { step, bad_reads: BadReads::default(), ..read });
+            }
             LookupResult::Found(object, damage) => {
                 return Some(MetadataObject::Fetched(object, damage));
             }

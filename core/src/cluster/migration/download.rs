@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::batch::{BatchHeader, StoredBatch, batches};
+use crate::cluster::confirmed_read::perform_confirmed;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::image::BucketLogImage;
 use crate::cluster::logs::log_state::ProducerExpiry;
@@ -17,7 +18,7 @@ use crate::cluster::{BucketOp, BucketOutcome, Leadership, NodeId, keys};
 use crate::damage::Damage;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
-use crate::store::repeated_read::{are_headers_proven, read_until_confirmed};
+use crate::store::repeated_read::{UNSTABLE, are_headers_proven, read_until_confirmed};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why the logs of a bucket cannot be downloaded.
@@ -45,6 +46,15 @@ pub enum BucketDownloadError {
 
 fn unreadable<E: ToString>(key: &str) -> impl Fn(E) -> BucketDownloadError {
     move |reason| BucketDownloadError::Unreadable { key: key.into(), reason: reason.to_string() }
+}
+
+fn confirmed<E: From<BucketDownloadError>>(
+    perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
+    op: BucketOp,
+) -> Result<BucketOutcome, E> {
+    perform_confirmed(perform, op, |key| {
+        unreadable(key)(alloc::format!("the object {UNSTABLE}")).into()
+    })
 }
 
 fn damaged(damage: &Damage) -> BucketDownloadError {
@@ -119,7 +129,7 @@ impl BucketDownload {
             all.map(|(id, it)| (Leadership::new(*id, it.epoch), it.previous_spans.clone()))
                 .collect(),
         );
-        let logs = takeover.run(perform)?.logs;
+        let logs = takeover.run(|op| confirmed(perform, op))?.logs;
         if let Some(damage) = logs.values().find_map(|log| log.damage.first()) {
             return Err(damaged(damage).into());
         }
@@ -155,7 +165,7 @@ impl BucketDownload {
 pub(super) fn read_stopped<E: From<BucketDownloadError>>(
     perform: &mut impl FnMut(BucketOp) -> Result<BucketOutcome, E>,
 ) -> Result<(ClusterMetadata, KafkaMetadata), E> {
-    let scan = MetadataScan::read(perform)?;
+    let scan = MetadataScan::read(&mut |op| confirmed(perform, op))?;
     if let Some(damage) = scan.lost() {
         return Err(damaged(damage).into());
     }

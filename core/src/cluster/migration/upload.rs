@@ -18,9 +18,8 @@ use crate::cluster::logs::checkpoint_format::CheckpointEncoder;
 use crate::cluster::logs::image::FlushedPrefix;
 use crate::cluster::logs::log_state::ProducerExpiry;
 use crate::cluster::logs::remote_segment::{DEFAULT_INDEX_INTERVAL_BYTES, RemoteSegmentBuilder};
-use crate::cluster::metadata::entry::{self, FORMAT, FORMAT_2, MetadataEntry};
+use crate::cluster::metadata::entry::{self, FORMAT, MetadataEntry};
 use crate::cluster::{BucketOp, Incarnation, Leadership, keys};
-use crate::config::BrokerConfig;
 use crate::metadata::import::KafkaMetadata;
 use crate::metadata::records::MetadataRecord;
 use crate::metadata::retention_pause::RetentionPause;
@@ -50,7 +49,6 @@ pub struct BucketUpload {
     /// number.
     incarnation: Incarnation,
     epoch: i32,
-    format: i16,
     encoder: CheckpointEncoder,
     retention_paused_until_ms: Option<i64>,
 }
@@ -60,8 +58,6 @@ pub struct BucketUpload {
 pub struct UploadingLog {
     leadership: Leadership,
     number: u64,
-    /// `None` in bucket format 2, whose segments have no index.
-    index_interval: Option<u64>,
     log_start: Offset,
     log_end: Offset,
     prefix: FlushedPrefix,
@@ -80,17 +76,9 @@ impl BucketUpload {
             nonce,
             incarnation,
             epoch: epoch.max(0),
-            format: FORMAT,
-            encoder: CheckpointEncoder::new(FORMAT),
+            encoder: CheckpointEncoder::default(),
             retention_paused_until_ms: None,
         }
-    }
-
-    /// Applies `verdict.bucket.format`. Call this before the first log is uploaded.
-    #[must_use]
-    pub fn with_format_of(self, config: &BrokerConfig) -> Self {
-        let format = config.verdict_bucket_format.unwrap_or(FORMAT);
-        Self { format, encoder: CheckpointEncoder::new(format), ..self }
     }
 
     /// Pauses retention on all brokers of the cluster until this wall-clock time.
@@ -115,7 +103,6 @@ impl BucketUpload {
         UploadingLog {
             leadership,
             number,
-            index_interval: (self.format > FORMAT_2).then_some(DEFAULT_INDEX_INTERVAL_BYTES),
             log_start,
             log_end,
             prefix,
@@ -135,8 +122,8 @@ impl BucketUpload {
     /// Returns the final PUTs, which must be performed in order.
     #[must_use]
     pub fn finish(self, metadata: &KafkaMetadata) -> [BucketOp; 2] {
-        let Self { nonce, incarnation, epoch, format, encoder, retention_paused_until_ms } = self;
-        let mut entries = vec![MetadataEntry::Bootstrap { format }];
+        let Self { nonce, incarnation, epoch, encoder, retention_paused_until_ms } = self;
+        let mut entries = vec![MetadataEntry::Bootstrap { format: FORMAT }];
         let mut records = metadata.records(-1, metadata.cluster_id(), epoch);
         records.retain(|record| match MetadataRecord::decode(record) {
             Ok(MetadataRecord::ProducerIds { next, .. }) => {
@@ -156,7 +143,7 @@ impl BucketUpload {
             data: envelope::pack(ObjectHeader { kind, writer: incarnation, nonce }, content),
         };
         [
-            create(keys::checkpoint(incarnation, 0), encoder.kind, encoder.finish()),
+            create(keys::checkpoint(incarnation, 0), CheckpointEncoder::KIND, encoder.finish()),
             create(founding_key(), BucketObjectKind::Metadata, vec![entry::encode(&entries)]),
         ]
     }
@@ -179,8 +166,12 @@ impl UploadingLog {
         let prefix = &mut self.prefix;
         // The log start offset may be in the middle of a batch.
         let base = prefix.end.min(batches.first()?.base_offset());
-        let mut builder =
-            RemoteSegmentBuilder::new(self.leadership, self.number, base, self.index_interval);
+        let mut builder = RemoteSegmentBuilder::new(
+            self.leadership,
+            self.number,
+            base,
+            Some(DEFAULT_INDEX_INTERVAL_BYTES),
+        );
         for batch in &batches {
             builder.add(batch);
         }

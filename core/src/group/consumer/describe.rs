@@ -57,7 +57,10 @@ impl GroupCoordinator {
     /// # Errors
     /// Returns [`GroupError::GroupIdNotFound`] if the group does not exist or is a classic group.
     /// Also fails if its partition is loading or is not served by this node.
-    pub fn describe_consumer(&self, group: &str) -> Result<DescribedConsumerGroup, GroupError> {
+    pub(crate) fn describe_consumer(
+        &self,
+        group: &str,
+    ) -> Result<DescribedConsumerGroup, GroupError> {
         self.describe_kind(group, super::GroupKind::Consumer)
     }
 
@@ -83,7 +86,7 @@ impl GroupCoordinator {
 
     /// Returns whether this node coordinates a consumer group with this id.
     #[must_use]
-    pub fn has_consumer_group(&self, group: &str) -> bool {
+    pub(crate) fn has_consumer_group(&self, group: &str) -> bool {
         self.persisted_consumer(group).is_ok_and(|found| found.is_some())
     }
 

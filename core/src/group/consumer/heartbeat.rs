@@ -24,13 +24,10 @@ use crate::types::TopicName;
 impl GroupCoordinator {
     /// Handles a ConsumerGroupHeartbeat request. Responds with [`GroupReply::ConsumerHeartbeat`]
     /// once the state in the response is persisted.
-    pub fn consumer_heartbeat(&mut self, now: Now, to: RequestId, request: &ConsumerHeartbeat) {
-        self.consumer_heartbeat_as(now, to, request, &|_| true);
-    }
-
-    /// Like [`Self::consumer_heartbeat`]. If the heartbeat resolves the group's patterns, they match
+    ///
+    /// If the heartbeat resolves the group's patterns, they match
     /// only the topics that its client may describe.
-    pub(crate) fn consumer_heartbeat_as(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         now: Now,
         to: RequestId,

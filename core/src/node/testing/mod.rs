@@ -105,12 +105,7 @@ impl TestNode {
         change(&mut config);
         // The directory's name stands for the host.
         let locks = Vec::from([alloc::format!("{} of b{node_id}", config.log_dir)]);
-        Self::start_node(
-            Node::in_bucket_with_locks(config.clone(), locks),
-            config,
-            TestDisk::default(),
-            now,
-        )
+        Self::start_node(Node::in_bucket(config.clone(), locks), config, TestDisk::default(), now)
     }
 
     fn start_on(config: BrokerConfig, files: TestDisk, now: Now) -> Self {

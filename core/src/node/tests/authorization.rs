@@ -498,7 +498,7 @@ fn producer_that_skips_a_denied_first_batch_continues_in_an_empty_log() {
 fn user_gets_a_small_share_of_producers_after_another_has_used_up_the_limit() {
     let mut node = with_authorizer();
     node.allow(Operation::Write, "orders");
-    node.inner.set_state_limit(StateKind::Producers, 200 * 128);
+    node.set_state_limit(StateKind::Producers, 200 * 128);
     let admitted = (1_000..1_200)
         .filter(|id| node.write_as_bob("orders-0", TestProducer(*id, 0), 0).is_ok())
         .count();

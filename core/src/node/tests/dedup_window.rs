@@ -374,7 +374,7 @@ fn retry_with_old_timestamps_is_deduplicated_after_a_tool_has_rebuilt_the_snapsh
     let mut node = node.restart_after(|files| {
         files.remove_all(".snapshot");
         let perform = &mut |op| files.perform(op);
-        let report = crate::store::maintenance::repair_at(perform, true, now_ms, &mut |_| {});
+        let report = crate::store::maintenance::repair(perform, true, now_ms, &mut |_| {});
         assert_ne!(report.unwrap().actions.len(), 0);
     });
     assert_eq!(node.write("t-0", p, 0, 1), Ok(0));

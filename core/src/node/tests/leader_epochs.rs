@@ -95,7 +95,8 @@ fn check_finds_a_changed_leader_epoch() {
 fn repair_corrects_a_changed_leader_epoch() {
     let (node, intact) = with_changed_epoch();
     let mut files = node.files;
-    repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    repair(&mut |op| files.perform(op), true, verdict_store::maintenance::NO_TIME, &mut |_| {})
+        .unwrap();
     assert_eq!(files.get(SEGMENT), Some(&intact));
 }
 

@@ -140,7 +140,7 @@ fn held_request_resumes_with_the_sync_that_completes_the_transaction() {
 fn markers_wait_for_the_decision_if_batches_are_written_directly() {
     let mut node = TestNode::open_with(|config| {
         config.verdict_durability = crate::config::Durability::Os;
-        config.verdict_place_bytes = 0;
+        config.verdict_direct_write_bytes = 0;
     });
     node.topic("t", 1);
     let producer = node.init("a").unwrap();

@@ -3,6 +3,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use verdict_store::maintenance::NO_TIME;
+
 use super::requests::{create_topics, delete_topics};
 use crate::io::Input;
 use crate::metadata::{IdGenerator, MetadataImage, MetadataImageConfig};
@@ -157,7 +159,7 @@ fn converted_snapshot_has_the_topics_and_remembers_the_recreated_ones() {
 fn lost_journal_is_repaired_after_a_snapshot() {
     let mut files = after_deletions_and_snapshot().files.clone();
     JOURNAL_FILES.iter().for_each(|name| files.remove_all(name));
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(report.unrepairable, []);
     TestNode::on_files(|disk| *disk = files).assert_kept_topic_is_whole();
 }
@@ -170,7 +172,7 @@ fn directory_can_be_exported_after_an_offline_recovery() {
         export::logs(&CHECKPOINT_FILES.map(read), JOURNAL_FILES.map(read).into()).is_ok()
     };
     assert!(!is_exportable(&node));
-    recover(&mut |op| node.files.perform(op)).unwrap();
+    recover(&mut |op| node.files.perform(op), NO_TIME).unwrap();
     assert!(is_exportable(&node));
     node.crash().assert_kept_topic_is_whole();
 }

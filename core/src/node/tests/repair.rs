@@ -1,5 +1,7 @@
 //! Tests the repair of a data directory.
 
+use verdict_store::maintenance::NO_TIME;
+
 use super::requests::{COMMIT, TV2, delete_topics, find_coordinator};
 use crate::io::{FileError, FileOp, FileOutcome};
 use crate::node::testing::TestNode;
@@ -24,7 +26,7 @@ fn corrupt_journal_batch_that_was_deleted_is_repaired_without_loss() {
     journal[last_byte] ^= 1;
     files.put("journal-0", journal);
 
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!((&report.unrepairable[..], &report.lost[..]), (&[][..], &[][..]));
     assert!(
         report.actions.iter().any(|it| it == "rebuild the producer state of t-0"),
@@ -54,7 +56,7 @@ fn topic_that_was_recreated_in_a_truncated_journal_is_repaired() {
     files.tamper("journal-", |_| Some(Vec::new()));
     files.put(JOURNAL_STATE_FILE, journal_state);
 
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(report.unrepairable, []);
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     assert!(TestNode::on_files(|disk| *disk = files).plain("t-0", 1) >= 1);
@@ -73,7 +75,7 @@ fn damaged_log_of_a_deleted_topic_is_repaired() {
     files.tamper("t-0/00000000000000000000.log", |_| Some(alloc::vec![0; 10]));
     assert_ne!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
 
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(report.actions, ["drop t-0, which is not in the metadata"]);
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
 }
@@ -105,7 +107,7 @@ fn one_bad_read_changes_nothing_about_a_repair() {
             }
             Ok(FileOutcome::Bytes(bytes.into()))
         };
-        let report = repair(&mut perform, true, &mut |_| {}).unwrap();
+        let report = repair(&mut perform, true, NO_TIME, &mut |_| {}).unwrap();
         (report, files.get(SEGMENT).unwrap().clone(), reads)
     };
     let (expected, segment, reads) = run(0);
@@ -130,7 +132,7 @@ fn committed_transaction_that_is_entirely_within_lost_offsets_is_listed() {
     let mut segment = files.get(SEGMENT).unwrap().clone();
     segment[before..].fill(0xee);
     files.put(SEGMENT, segment);
-    let report = repair(&mut |op| files.perform(op), false, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), false, NO_TIME, &mut |_| {}).unwrap();
     let listed = report.transactions.iter().map(|it| (it.producer_id, it.offsets.clone()));
     assert_eq!(Vec::from_iter(listed), [(producer.0, 1..3)], "{report:?}");
 }
@@ -152,7 +154,7 @@ fn committed_records_of_an_offline_log_stay_visible_when_their_marker_is_lost() 
     for path in files.paths("t-0/").into_iter().filter(|it| it.ends_with(".snapshot")) {
         files.put(&path, Vec::new());
     }
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert!(report.damage.iter().any(|it| it.impact == crate::damage::Impact::Offline));
     assert!(report.actions.iter().any(|it| it.starts_with("restore the commit")), "{report:?}");
 }
@@ -171,7 +173,7 @@ fn open_transaction_cannot_commit_after_it_has_lost_a_batch() {
     let mut segment = files.get(SEGMENT).unwrap().clone();
     segment[before..].fill(0xee);
     files.put(SEGMENT, segment);
-    repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     let mut node = TestNode::on_files(|disk| *disk = files);
     node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
@@ -202,8 +204,8 @@ fn interrupted_repair_still_aborts_a_transaction_whose_coordinator_log_is_damage
             changes += usize::from(matches!(op, FileOp::Rename { .. }));
             if changes > limit { Err(FileError::Io) } else { files.perform(op) }
         };
-        let is_complete = repair(&mut until_crash, true, &mut |_| {}).is_ok();
-        repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+        let is_complete = repair(&mut until_crash, true, NO_TIME, &mut |_| {}).is_ok();
+        repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
         let mut node = TestNode::on_files(|disk| *disk = files);
         assert!(node.end(TV2.end, "a", producer, COMMIT).is_err(), "after {limit} renames");
         if is_complete {
@@ -226,7 +228,7 @@ fn transaction_cannot_commit_after_its_coordinator_has_lost_a_partition() {
     let end = segment.len();
     segment[end - 10..].fill(0xee);
     files.put(&segments[0], segment);
-    repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);
     let mut node = TestNode::on_files(|disk| *disk = files);
     node.end(TV2.end, "a", producer, COMMIT).unwrap_err();
@@ -251,7 +253,7 @@ fn open_transaction_is_aborted_if_the_metadata_has_lost_the_coordinators_topic()
         name.into_iter().for_each(|at| bytes[at] ^= 1);
         Some(bytes)
     });
-    let report = repair(&mut |op| files.perform(op), true, &mut |_| {}).unwrap();
+    let report = repair(&mut |op| files.perform(op), true, NO_TIME, &mut |_| {}).unwrap();
     assert_eq!(report.unrepairable, []);
     assert!(report.actions.iter().any(|it| it.starts_with("abort the transaction")), "{report:?}");
     assert_eq!(check(&mut |op| files.perform(op), &mut |_| {}).unwrap().damage, []);

@@ -22,10 +22,15 @@ impl TestNode {
         self.inner.view().state_usage(kind).count
     }
 
+    /// Replaces the limit of a running node, so that a test can derive it from the state in use.
+    pub(super) fn set_state_limit(&mut self, kind: StateKind, bytes: u64) {
+        self.inner.broker.state_limits[kind as usize].bytes_max = bytes;
+    }
+
     /// Sets the limit to what is in use.
     fn limit(&mut self, kind: StateKind) {
         let bytes = self.inner.view().state_usage(kind).bytes;
-        self.inner.set_state_limit(kind, bytes);
+        self.set_state_limit(kind, bytes);
     }
 
     /// Commits an offset in a transaction, and returns the error code of TxnOffsetCommit.
@@ -123,11 +128,10 @@ fn open_transaction_does_not_expire_for_a_new_transactional_id() {
 #[test]
 fn dynamic_limit_overrides_the_static_one_across_a_restart() {
     for &kind in StateKind::ALL {
-        let mut node = TestNode::open();
+        let mut node = TestNode::open_with(|config| config.limits.set_state_bytes(kind, 5));
         assert_ne!(node.alter(BROKER, "", &[(kind.property(), SET, Some("0"))]), 0);
         assert_eq!(node.alter(BROKER, "", &[(kind.property(), SET, Some("700"))]), 0);
         let mut node = node.restart();
-        node.inner.set_state_limit(kind, 5);
         assert_eq!(node.inner.view().state_usage(kind).bytes_max, 700);
         assert_eq!(node.alter(BROKER, "", &[(kind.property(), DELETE, None)]), 0);
         assert_eq!(node.inner.view().state_usage(kind).bytes_max, 5);
@@ -158,7 +162,7 @@ fn rejection_is_a_health_problem_until_the_limit_is_raised() {
     node.write("t-0", TestProducer(2_000, 0), 0, 1).unwrap_err();
     let health = node.inner.view().health();
     assert!(health.has(HealthProblem::StateLimit) && health.is_ready());
-    node.inner.set_state_limit(StateKind::Producers, 1 << 20);
+    node.set_state_limit(StateKind::Producers, 1 << 20);
     assert!(!node.inner.view().health().has(HealthProblem::StateLimit));
 }
 
@@ -191,7 +195,7 @@ fn join(node: &mut TestNode, group: &str) -> i16 {
 fn only_the_group_with_many_members_rejects_new_ones_at_the_limit() {
     const MEMBER_ID_REQUIRED: i16 = 79;
     let mut node = with_groups(2);
-    node.inner.set_state_limit(StateKind::Groups, 200_000);
+    node.set_state_limit(StateKind::Groups, 200_000);
     let joined = (0..1_000).take_while(|_| join(&mut node, "g0") == MEMBER_ID_REQUIRED).count();
     assert_eq!((joined, join(&mut node, "g0")), (197, POLICY_VIOLATION));
     assert_eq!(join(&mut node, "g1"), MEMBER_ID_REQUIRED);
@@ -219,16 +223,17 @@ fn only_the_partition_with_many_aborts_rejects_transactions_at_the_limit() {
 
 #[test]
 fn indexes_stay_within_their_limit_and_find_every_record() {
-    let mut node = TestNode::open_with(|config| config.log_index_interval_bytes = 4);
+    let mut node = TestNode::open_with(|config| {
+        config.log_index_interval_bytes = 4;
+        config.limits.index_bytes = 256;
+    });
     node.topic("t", 1);
-    node.inner.set_index_limit(256);
     (0..2_000).for_each(|_| _ = node.plain("t-0", 1));
     node.pass_ms(61_000);
     let broker = &node.inner.broker;
     let bytes: u64 = broker.partitions.keys().map(|id| broker.store.index_bytes(*id)).sum();
     assert!(bytes < 512, "{bytes}");
     let mut node = node.crash_and_hold(0);
-    node.inner.set_index_limit(256);
     node.release();
     for offset in (0..2_000).step_by(97) {
         assert_eq!(node.fetch(0, "t-0", offset).records[0], offset);

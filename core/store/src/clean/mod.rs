@@ -248,16 +248,3 @@ fn next_batch(bytes: &mut Bytes) -> Result<Option<CheckedBatch>, UnreadableBatch
         None => Ok(None),
     }
 }
-
-// Names of earlier releases.
-#[deprecated = "renamed to `CleanedChunk`"]
-#[doc(hidden)]
-pub type Piece = CleanedChunk;
-#[deprecated = "renamed to `CleanerJob`"]
-#[doc(hidden)]
-pub type Job = CleanerJob;
-#[deprecated = "renamed to `CleanerJobResult`"]
-#[doc(hidden)]
-pub type JobDone = CleanerJobResult;
-#[doc(hidden)]
-pub use self::UnreadableBatch as Unreadable;

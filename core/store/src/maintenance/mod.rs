@@ -3,7 +3,6 @@
 //! Both run the broker's own recovery. A check, and a repair that is not applied, run it on an
 //! [`overlay`] that keeps every change in memory.
 
-mod markers;
 mod offline_store;
 mod overlay;
 mod repair;

@@ -15,12 +15,11 @@ use core::ops::Range;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::markers::TransactionRun;
 use super::offline_store::OfflineStore;
 use super::survey::{Survey, SurveyedLog};
 use super::{MaintenanceError, PerformFileOp, perform, read};
 use crate::MetadataFormat;
-use crate::batch::{BatchBuilder, control_batch};
+use crate::batch::BatchBuilder;
 use crate::damage::DamageKind;
 use crate::damage::{AffectedTransaction, Damage, Impact, LostRecords, OffsetRange, RepairReport};
 use crate::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
@@ -29,9 +28,8 @@ use crate::io::{FileOp, FilePath, IoQueue};
 use crate::log::block::LogBatch;
 use crate::log::walk::{DamagedRange, SegmentSpan};
 use crate::txn::corrections::{CoordinatorRecord, OpenPartitions, TxnCorrections};
-use crate::types::{
-    Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision, TxnMarker,
-};
+use crate::txn::gaps::{TransactionRun, repair_marker};
+use crate::types::{Offset, PartitionId, TRANSACTION_STATE_TOPIC, TopicPartition, TxnDecision};
 
 /// The size of each read and write while a segment is copied.
 const COPY_BYTES: u64 = 1 << 20;
@@ -51,7 +49,7 @@ impl SurveyedLog {
 
     /// Returns the transactions whose markers go into the replaced range with this index.
     fn markers_in(&self, range: usize) -> Vec<&TransactionRun> {
-        self.transactions.iter().filter(|run| run.marker_in == Some(range)).collect()
+        self.transactions.iter().filter(|run| run.ends_in_gap == Some(range)).collect()
     }
 
     fn has_room_for_markers(&self) -> bool {
@@ -269,7 +267,7 @@ fn describe_transactions(
         let is_hanging = is_hanging(corrections, log, run);
         let is_aborted = run.is_open() && corrections.aborts(producer_id, partition);
         let is_visible = run.decision != Some(TxnDecision::Abort) && !is_aborted;
-        if is_hanging || run.marker_in.is_some() {
+        if is_hanging || run.ends_in_gap.is_some() {
             let action = if is_visible { "restore the commit marker of" } else { "abort" };
             report
                 .actions
@@ -312,14 +310,10 @@ fn append_corrections(
 }
 
 fn marker(run: &TransactionRun, offset: Offset, timestamp_ms: i64) -> LogBatch {
-    let marker = TxnMarker {
-        producer_id: run.producer_id,
-        producer_epoch: run.epoch,
-        decision: run.decision.unwrap_or(TxnDecision::Abort),
-        coordinator_epoch: 0,
-        transaction_version: 0,
-    };
-    control_batch(&marker, timestamp_ms).store_at(offset, -1, None).into()
+    let decision = run.decision.unwrap_or(TxnDecision::Abort);
+    repair_marker(run.producer_id, run.epoch, decision, timestamp_ms)
+        .store_at(offset, -1, None)
+        .into()
 }
 
 /// Durably replaces a small file.

@@ -6,17 +6,18 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkMap, ChunkSet};
 
-use super::markers::{TransactionRun, TransactionScan};
 use super::offline_store::{OfflineStore, is_in};
 use super::overlay::Overlay;
 use super::{MaintenanceError, PerformFileOp, perform_confirmed, read};
 use crate::MetadataFormat;
+use crate::batch::BatchHeader;
 use crate::damage::{Damage, DamageKind, Impact, Progress};
 use crate::files;
 use crate::io::FilePath;
 use crate::log::Log;
 use crate::log::walk::{DamagedRange, SegmentPart, SegmentSpan};
 use crate::partition::Partition;
+use crate::txn::gaps::{Gap, GapAnalysis, LogEvidence, TransactionRun};
 use crate::txn::history::{RemainingMarkers, TxnHistory};
 use crate::txn::summary::TxnSummary;
 use crate::types::{
@@ -25,6 +26,8 @@ use crate::types::{
 
 /// Upper bound on the size of a small text file in a partition directory.
 const SMALL_FILE_BYTES_MAX: u32 = 16 << 20;
+/// The size of a marker batch.
+const MARKER_BYTES: u64 = 78;
 
 /// A log that a repair has to change or that has open transactions.
 #[derive(Clone, Debug)]
@@ -164,13 +167,8 @@ impl Survey {
         let removed_segments =
             spans[..spans.len() - 1].iter().zip(&damaged).take_while(is_removed).count();
         let needs_scan = is_offline || damaged.len() > removed_segments;
-        let (mut scan, still_open) = self.transactions(open, id, needs_scan, removed_segments)?;
-        let untraced_producers = if damaged.is_empty() {
-            ChunkSet::new()
-        } else {
-            self.consult_coordinator(open, id, &mut scan)?
-        };
-        let transactions: Vec<_> = scan.finish().into_iter().chain(still_open).collect();
+        let scanned = if needs_scan { &spans[removed_segments..] } else { &[] };
+        let (transactions, untraced_producers) = self.analyse(open, id, scanned, &damaged)?;
         if topic.topic.as_str() == TRANSACTION_STATE_TOPIC {
             self.has_damaged_coordinator |= !damaged.is_empty();
             open.for_each_record(id, &mut |key, value| {
@@ -197,70 +195,86 @@ impl Survey {
         Ok(())
     }
 
-    /// Takes the outcomes that a damaged log lacks from the coordinator's logs. Returns the producers
+    /// Returns the affected and the open transactions of a log, and the producers with a transaction that
+    /// may have lain entirely within its damage.
+    fn analyse(
+        &mut self,
+        open: &mut OfflineStore<'_, '_>,
+        id: PartitionId,
+        scanned: &[SegmentSpan],
+        damaged: &[(SegmentSpan, DamagedRange)],
+    ) -> Result<(Vec<TransactionRun>, ChunkSet<ProducerId>), MaintenanceError> {
+        let mut markers = RemainingMarkers::default();
+        let untraced = if damaged.is_empty() {
+            ChunkSet::new()
+        } else {
+            self.consult_coordinator(open, id, &mut markers)?
+        };
+        let history = self.history.take();
+        let evidence = LogEvidence {
+            partition: &open.store.logs.by_id[&id].topic.clone(),
+            history: if let Some(history) = &history { history } else { &TxnHistory::default() },
+            markers: &markers,
+            gap_starts: &gap_starts(damaged),
+        };
+        let transactions = self.transactions(open, id, scanned, GapAnalysis::new(evidence))?;
+        self.history = history;
+        Ok((transactions, untraced))
+    }
+
+    /// Reads the coordinator's logs and the markers of a damaged log. Returns the producers
     /// with a transaction that may have lain entirely within the damage.
     fn consult_coordinator(
         &mut self,
         open: &mut OfflineStore<'_, '_>,
         id: PartitionId,
-        scan: &mut TransactionScan,
+        markers: &mut RemainingMarkers,
     ) -> Result<ChunkSet<ProducerId>, MaintenanceError> {
         let topic = open.store.logs.by_id[&id].topic.clone();
         let history = match &mut self.history {
             Some(history) => history,
             unread => unread.insert(open.read_history()?),
         };
-        let mut markers = RemainingMarkers::default();
         open.for_each_part(id, &mut |part| {
             if let SegmentPart::Batch(batch) = part {
                 markers.add(&batch.header, batch.marker().map(|(decision, _)| decision));
             }
         })?;
-        if !open.partitions.contains_key(&id) {
-            scan.resolve(|run| {
-                history.outcome(&topic, &markers, (run.producer_id, run.epoch), run.offsets.end)
-            });
-        }
         let producers = open.partitions.get(&id).into_iter().flat_map(Partition::producers);
         let ended = producers.filter(|it| it.coordinator_epoch >= 0).map(|it| it.producer_id);
-        Ok(history.producers_without_trace(&topic, &markers, ended))
+        Ok(history.producers_without_trace(&topic, markers, ended))
     }
 
-    /// Returns the scan of a log if `needs_scan` is set, and otherwise its open transactions.
+    /// Returns the affected and the open transactions of a log, from these segments or else from its state.
     fn transactions(
         &mut self,
         open: &mut OfflineStore<'_, '_>,
         id: PartitionId,
-        needs_scan: bool,
-        removed_segments: usize,
-    ) -> Result<(TransactionScan, Vec<TransactionRun>), MaintenanceError> {
+        scanned: &[SegmentSpan],
+        mut analysis: GapAnalysis<'_>,
+    ) -> Result<Vec<TransactionRun>, MaintenanceError> {
         let partition = open.partitions.remove(&id);
         let producers: Vec<_> = partition.iter().flat_map(Partition::producers).collect();
         let mut highest = producers.iter().map(|producer| producer.producer_id).max();
         let ended = producers.iter().filter(|it| it.coordinator_epoch >= 0);
         self.with_marker.extend(ended.map(|it| it.producer_id));
-        let mut scan = TransactionScan::default();
-        for span in open.spans(id).into_iter().skip(removed_segments).filter(|_| needs_scan) {
-            open.walk(span, &mut |part| {
-                if let SegmentPart::Batch(batch) = &part {
+        for span in scanned {
+            open.walk(span.clone(), &mut |part| match part {
+                SegmentPart::Batch(batch) => {
                     highest = highest.max(Some(batch.header.producer_id));
+                    analysis.on_batch(&batch.header, batch.marker().map(|(decision, _)| decision));
                 }
-                scan.visit(&part, partition.as_ref());
+                SegmentPart::Damaged(range) => {
+                    analysis.on_gap(&gap_of(&range, partition.as_ref()));
+                }
             })?;
+        }
+        if let Some(partition) = partition.as_ref().filter(|_| scanned.is_empty()) {
+            analysis.on_saved_state(partition, partition.log_end());
         }
         self.highest_producer_id = self.highest_producer_id.max(highest);
         open.partitions.extend(partition.map(|partition| (id, partition)));
-        let still_open =
-            producers.iter().filter(|it| !needs_scan && it.current_txn_start_offset >= 0);
-        let still_open = still_open.map(|producer| TransactionRun {
-            producer_id: producer.producer_id,
-            epoch: i16::try_from(producer.producer_epoch).unwrap_or(i16::MAX),
-            offsets: producer.current_txn_start_offset..Offset::MAX,
-            decision: None,
-            is_affected: false,
-            marker_in: None,
-        });
-        Ok((scan, still_open.collect()))
+        Ok(analysis.finish())
     }
 
     fn add_unlisted(&mut self, open: &OfflineStore<'_, '_>) {
@@ -326,6 +340,25 @@ impl Survey {
     }
 }
 
+/// Describes a damaged range. `saved` is the partition if the log is online, because its snapshot and its
+/// transaction index then show what happened there.
+fn gap_of<'a>(range: &DamagedRange, saved: Option<&'a Partition>) -> Gap<'a> {
+    let bytes = range.bytes.end - range.bytes.start;
+    let offsets = range.offsets.end - range.offsets.start;
+    // A bare header stands for lost journal turns, whose size is unknown.
+    let is_size_unknown = bytes == BatchHeader::LENGTH as u64;
+    // A range can be too small for its offsets, if a misdirected write put a later batch there.
+    let may_have_marker =
+        offsets > 1 || (offsets == 1 && (is_size_unknown || bytes == MARKER_BYTES));
+    // An ABORT marker would need an offset too.
+    Gap { offsets: range.offsets.clone(), may_have_marker, commits_max: u64::MAX, saved }
+}
+
+fn gap_starts(damaged: &[(SegmentSpan, DamagedRange)]) -> ChunkSet<Offset> {
+    let with_offsets = damaged.iter().filter(|(_, range)| !range.offsets.is_empty());
+    with_offsets.map(|(_, range)| range.offsets.start).collect()
+}
+
 /// Drops the reports for the batches that stand in for lost journal turns, which are reported as
 /// journal damage, and those that a more exact report repeats.
 fn without_repetitions(all: Vec<Damage>) -> Vec<Damage> {
@@ -380,4 +413,15 @@ fn corrupt_small_files(
         }
     }
     Ok(corrupt)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn range_that_is_too_small_for_its_offsets_may_have_had_a_marker() {
+        let range = DamagedRange { bytes: 491..537, offsets: 8..21, file_length: None };
+        assert!(gap_of(&range, None).may_have_marker);
+    }
 }

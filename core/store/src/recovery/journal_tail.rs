@@ -262,7 +262,7 @@ impl RecoveryState {
         }
         let journal_bytes = self.journal.state.map_or(config.journal_bytes, |it| it.journal_bytes);
         let mut decision =
-            handler.decide(&self.tail, journal_bytes, config.place_bytes_min, accepts_loss);
+            handler.decide(&self.tail, journal_bytes, config.direct_write_bytes_min, accepts_loss);
         self.reports.append(&mut decision.reports);
         let fatal = self.reports.iter().find(|damage| damage.impact == Impact::CannotStart);
         if let Some(damage) = fatal

@@ -102,16 +102,20 @@ impl StepResults {
         }
     }
 
-    /// Like [`StepResults::read`], with a second read if the bytes of the first are not valid.
+    /// Like [`StepResults::read`], until the bytes are valid or two reads agree.
     pub(crate) fn read_valid(
         &mut self,
         path: &FilePath,
         position: u64,
         length: u32,
-        is_valid: impl FnOnce(&Bytes) -> bool,
+        is_valid: impl Fn(&Bytes) -> bool,
     ) -> Result<Bytes, StepInterrupt> {
-        let bytes = self.read(path, position, length)?;
-        if is_valid(&bytes) { Ok(bytes) } else { self.read(path, position, length) }
+        let unstable = || {
+            tracing::error!(file = %path, "the file {UNSTABLE}");
+            let op = FileOp::Read { path: path.clone(), position, length };
+            StepInterrupt::Failed(op, FileError::Io)
+        };
+        read_until_confirmed(|| self.read(path, position, length), is_valid, unstable)
     }
 
     /// Like [`StepResults::read`], until two reads agree. This is for bytes that no checksum covers.
@@ -121,12 +125,7 @@ impl StepResults {
         position: u64,
         length: u32,
     ) -> Result<Bytes, StepInterrupt> {
-        let unstable = || {
-            tracing::error!(file = %path, "the file {UNSTABLE}");
-            let op = FileOp::Read { path: path.clone(), position, length };
-            StepInterrupt::Failed(op, FileError::Io)
-        };
-        read_until_confirmed(|| self.read(path, position, length), |_| false, unstable)
+        self.read_valid(path, position, length, |_| false)
     }
 
     /// Reads a small file in full. Returns `None` if it does not exist or is longer than `limit`.
@@ -141,5 +140,20 @@ impl StepResults {
             }
             _ => Ok(None),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differing_bad_reads_are_not_taken_for_the_file() {
+        let mut steps = StepResults::default();
+        for bytes in ["gooc", "gook", "good"] {
+            steps.push_result(Ok(FileOutcome::Bytes(bytes.into())));
+        }
+        let read = steps.run(|steps| steps.read_valid(&"a".into(), 0, 4, |it| it == "good"));
+        assert_eq!(read, Ok("good".into()));
     }
 }

@@ -31,7 +31,7 @@ pub const CONFIG: StoreConfig = StoreConfig {
     scan_chunk_bytes: 700,
     write_behind_bytes: 400,
     sync_files_max: 4,
-    place_bytes_min: u64::MAX,
+    direct_write_bytes_min: u64::MAX,
     unread_bytes_min: 1,
 };
 
@@ -69,7 +69,7 @@ pub type ModelState = ChunkMap<PartitionId, LogContents>;
 
 /// Returns the part of a batch that must never change: all its bytes, or for a marker only its
 /// decision and epoch, because cleaning adds a delete horizon to markers.
-pub fn comparable_bytes(block: &LogBatch) -> Vec<u8> {
+pub(crate) fn comparable_bytes(block: &LogBatch) -> Vec<u8> {
     if block.header.is_control() {
         return alloc::format!("marker {:?}", block.marker()).into_bytes();
     }
@@ -77,7 +77,7 @@ pub fn comparable_bytes(block: &LogBatch) -> Vec<u8> {
 }
 
 /// Returns the end offset and comparable contents of each batch in a read result.
-pub fn comparable_batches(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
+pub(crate) fn comparable_batches(parts: &[Bytes]) -> Vec<(Offset, Vec<u8>)> {
     let mut bytes = Bytes::from(parts.concat());
     let mut batches = Vec::new();
     while bytes.has_remaining() {
@@ -151,7 +151,7 @@ pub struct World {
 /// Creates a store that also writes directly with `fsync`, if the configuration asks for it. Releases
 /// up to 0.3.0 did, and recovery must still read what they wrote.
 fn store_like_release_0_3(config: StoreConfig) -> Store {
-    Store::with_direct_writes(config, config.place_bytes_min)
+    Store::with_direct_writes(config, config.direct_write_bytes_min)
 }
 
 impl World {
@@ -437,7 +437,8 @@ impl World {
     }
 
     /// Empties both journal files and the journal state.
-    pub fn lose_journal(&mut self) {
+    #[cfg(test)]
+    pub(crate) fn lose_journal(&mut self) {
         for name in files::JOURNAL.into_iter().chain([files::JOURNAL_STATE]) {
             self.disk.corrupt(name, Vec::clear);
         }

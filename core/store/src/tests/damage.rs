@@ -462,7 +462,7 @@ fn batch_of_a_later_turn_does_not_stand_in_for_a_lost_one_of_the_same_size() {
 #[test]
 fn direct_write_does_not_stand_in_for_a_torn_turn_of_the_same_size() {
     for bytes in 1..80 {
-        let mut world = World::new(StoreConfig { place_bytes_min: 0, ..CONFIG });
+        let mut world = World::new(StoreConfig { direct_write_bytes_min: 0, ..CONFIG });
         let id = world.create(1, "t");
         world.settle();
         world.append(id, 1, b"first");
@@ -488,7 +488,7 @@ fn direct_write_does_not_stand_in_for_a_torn_turn_of_the_same_size() {
 
 #[test]
 fn corrupt_direct_write_of_a_synced_turn_discards_nothing_after_a_change_to_os_durability() {
-    let mut world = World::new(StoreConfig { place_bytes_min: 200, ..CONFIG });
+    let mut world = World::new(StoreConfig { direct_write_bytes_min: 200, ..CONFIG });
     let (id, other) = (world.create(1, "t"), world.create(2, "u"));
     world.settle();
     for (id, value) in [(id, &[1; 200][..]), (other, &[2; 60])] {
@@ -579,7 +579,7 @@ fn log_that_restarts_from_the_journal_keeps_no_empty_later_segment() {
 /// Flips a bit in the only turn in the journal file that has its batch, between direct writes.
 fn with_direct_writes(record_bytes: usize) -> (World, PartitionId) {
     let mut world = World::new(StoreConfig {
-        place_bytes_min: 200,
+        direct_write_bytes_min: 200,
         journal_bytes: 1 << 20,
         write_behind_bytes: 0,
         ..CONFIG
@@ -616,7 +616,7 @@ fn journal_with_too_many_direct_writes_to_rebuild_reports_no_lost_records() {
 #[test]
 fn damage_to_a_checkpointed_turn_does_not_discard_later_direct_writes() {
     let mut world =
-        World::new(StoreConfig { place_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG });
+        World::new(StoreConfig { direct_write_bytes_min: 200, journal_bytes: 1 << 16, ..CONFIG });
     let id = world.create(1, "t");
     for value in 1..=3 {
         world.append(id, 1, &[value; 60]);

@@ -11,7 +11,7 @@ use crate::{Durability, StorageError, Store, StoreConfig};
 
 const LARGE: StoreConfig = StoreConfig { durability: Durability::Os, ..SYNCED };
 /// Writes what releases up to 0.3.0 wrote with `fsync`.
-const SYNCED: StoreConfig = StoreConfig { place_bytes_min: 300, ..CONFIG };
+const SYNCED: StoreConfig = StoreConfig { direct_write_bytes_min: 300, ..CONFIG };
 
 /// Creates a log that is included in a durable checkpoint.
 fn checkpointed_log(config: StoreConfig) -> (World, PartitionId) {

@@ -47,7 +47,7 @@ fn action() -> impl Strategy<Value = StoreTestAction> {
 /// Generates configurations with direct writes for large batches, all batches or none.
 fn config() -> impl Strategy<Value = StoreConfig> {
     prop_oneof![Just(u64::MAX), Just(300), Just(0)]
-        .prop_map(|place_bytes_min| StoreConfig { place_bytes_min, ..CONFIG })
+        .prop_map(|direct_write_bytes_min| StoreConfig { direct_write_bytes_min, ..CONFIG })
 }
 
 /// Like `action`, plus process crashes without power loss.

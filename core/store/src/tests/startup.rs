@@ -55,8 +55,8 @@ fn recover_log(
     corruption: Corruption,
     durability: Durability,
 ) -> LogRecoveryOutcome {
-    let place_bytes_min = if tail == JournalTailKind::References { 1 } else { u64::MAX };
-    let mut world = World::new(StoreConfig { durability, place_bytes_min, ..CONFIG });
+    let direct_write_bytes_min = if tail == JournalTailKind::References { 1 } else { u64::MAX };
+    let mut world = World::new(StoreConfig { durability, direct_write_bytes_min, ..CONFIG });
     let id = world.create(1, "t");
     world.settle();
     if known != KnownFrom::Journal {

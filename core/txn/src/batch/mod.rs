@@ -45,14 +45,6 @@ pub use self::rewrite::{emptied, rewrite};
 #[doc(hidden)]
 pub use self::split::split_tombstones;
 pub use self::validate::{BatchIter, ValidatedRecords, ValidationLimits, batches, validate};
-#[deprecated]
-#[doc(hidden)]
-pub use self::{
-    BatchAttributes as Attributes, BatchError as BatchFault, BatchErrorReason as FaultReason,
-    BatchErrorScope as FaultScope, BatchHeaderIter as Headers, BatchIter as Batches,
-    RecordIter as Records, RecordSource as HoldsRecords, ValidatedRecords as Screened,
-    ValidationLimits as ScreenLimits, validate as screen,
-};
 use crate::types::Offset;
 
 /// Exactly one complete batch whose length and CRC were verified.

@@ -114,18 +114,6 @@ impl InitialSequenceRange {
 }
 
 impl Partition {
-    #[deprecated = "renamed to `into_initial_sequences`"]
-    #[doc(hidden)]
-    pub fn beginnings_of_successor(self) -> InitialSequences {
-        self.into_initial_sequences()
-    }
-
-    #[deprecated = "renamed to `set_initial_sequences`"]
-    #[doc(hidden)]
-    pub fn succeed(&mut self, initial_sequences: InitialSequences) {
-        self.set_initial_sequences(initial_sequences);
-    }
-
     /// Returns the sequences that this partition's producers may start at in the next log of the
     /// same name.
     #[must_use]

@@ -65,13 +65,6 @@ pub use self::recovered::{BatchSummary, RecoveredLog};
 use self::rollback::AppendUndo;
 use self::verification::InFlightVerifications;
 pub use self::verification::{VerificationGuard, VerificationRequirement};
-#[deprecated]
-#[doc(hidden)]
-pub use self::{
-    AppendOrigin as Origin, AppendOutcome as Appended, InitialSequences as Beginnings,
-    ProducerStateEntry as ProducerEntry, RETAINED_BATCHES_MAX as REMEMBERED_BATCHES_MAX,
-    RetainedBatches as Window, VerificationGuard as Guard, VerificationRequirement as Verification,
-};
 use crate::outstanding::OutstandingWork;
 use crate::types::{IsolationLevel, Offset, PartitionId, ProducerId, TopicPartition};
 

@@ -11,28 +11,24 @@ use super::in_flight::Continuation;
 use super::metadata::{ProducerIdAndEpoch, TV2};
 use super::shard::PendingTransition;
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
+use super::{TxnProducer, TxnProtocol};
 use crate::mark;
 use crate::time::Now;
 use crate::types::{ProducerEpoch, ProducerId, TopicPartition};
 
 impl TxnCoordinator {
-    /// Adds partitions to a producer's transaction, opening it if necessary. `client_version` is 0
-    /// for AddPartitionsToTxn v0-3 and AddOffsetsToTxn, and 2 when a leader adds on behalf of a TV2
-    /// producer. The response is a [`TxnReply::AddPartitions`].
-    ///
-    /// Prefer [`Self::add`], which does the same with typed arguments.
-    #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
-    pub fn add_partitions(
+    /// Adds partitions to a producer's transaction, and opens it if necessary. The response is a
+    /// [`TxnReply::AddPartitions`].
+    pub fn add(
         &mut self,
         now: Now,
         to: TxnReplyTo,
-        transactional_id: &str,
-        producer_id: ProducerId,
-        producer_epoch: ProducerEpoch,
+        producer: TxnProducer<'_>,
         partitions: Vec<TopicPartition>,
-        client_version: i16,
     ) {
-        let producer = ProducerIdAndEpoch::new(producer_id, producer_epoch);
+        let TxnProducer { transactional_id, id, epoch, protocol } = producer;
+        let client_version = if protocol == TxnProtocol::V2 { TV2 } else { 0 };
+        let producer = ProducerIdAndEpoch::new(id, epoch);
         match self.try_add(now, to, transactional_id, producer, partitions, client_version) {
             Ok(true) => {}
             // As for a verification, the lease suffices. Even if it has ended, the partition gets a

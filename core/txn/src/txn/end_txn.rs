@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use super::in_flight::{Continuation, EndInitiator};
 use super::metadata::{EXHAUSTED_EPOCH, ProducerIdAndEpoch, TV2, TransactionMetadata};
 use super::{TransactionalId, TxnCoordinator, TxnError, TxnReply, TxnReplyTo, TxnState};
+use super::{TxnProducer, TxnProtocol};
 use crate::invariants::impossible;
 use crate::mark;
 use crate::time::Now;
@@ -25,22 +26,17 @@ pub(crate) enum EndTxnAction {
 }
 
 impl TxnCoordinator {
-    /// Ends a producer's transaction. `v5` means EndTxn v5 or later. The response is a
-    /// [`TxnReply::EndTxn`], sent once the decision is persisted and before any marker is written.
-    ///
-    /// Prefer [`Self::end`], which does the same with typed arguments.
-    #[allow(clippy::too_many_arguments, reason = "the signature is released API")]
-    pub fn end_txn(
+    /// Commits or aborts a producer's transaction. The response is a [`TxnReply::EndTxn`]. It is sent once
+    /// the decision is persisted, and precedes the markers unless the log is [ordered](Self::set_ordered_log).
+    pub fn end(
         &mut self,
         now: Now,
         to: RequestId,
-        transactional_id: &str,
-        producer_id: ProducerId,
-        producer_epoch: ProducerEpoch,
+        producer: TxnProducer<'_>,
         decision: TxnDecision,
-        v5: bool,
     ) {
-        let producer = ProducerIdAndEpoch::new(producer_id, producer_epoch);
+        let TxnProducer { transactional_id, id, epoch, protocol } = producer;
+        let (producer, v5) = (ProducerIdAndEpoch::new(id, epoch), protocol == TxnProtocol::V2);
         match self.try_end(now, to, transactional_id, producer, decision, v5) {
             Ok(None) => {}
             Ok(Some(response)) => {

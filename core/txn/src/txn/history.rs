@@ -14,7 +14,7 @@ type ProducerKey = (ProducerId, ProducerEpoch);
 
 /// What has become of a transaction that was open when the lost offsets began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpenTxnOutcome {
+pub(super) enum OpenTxnOutcome {
     /// It may have been aborted.
     Unknown,
     /// It has committed, and needs a new marker.
@@ -58,6 +58,17 @@ impl RemainingMarkers {
             // A marker that was sent twice must not make up for a lost one.
             TxnDecision::Abort => counts.aborts += u64::from(has_batches),
         }
+    }
+
+    /// Returns the offset, the epoch and the decision of a producer's first marker from an offset on.
+    pub(super) fn next(
+        &self,
+        id: ProducerId,
+        from: Offset,
+    ) -> Option<(Offset, ProducerEpoch, TxnDecision)> {
+        let (&(_, offset), &(epoch, decision)) =
+            self.by_offset.range((id, from)..=(id, Offset::MAX)).next()?;
+        Some((offset, epoch, decision))
     }
 
     fn counts(&self, producer: ProducerKey) -> DecisionCounts {
@@ -186,7 +197,7 @@ impl TxnHistory {
     /// Returns the outcome of a producer's batches that have no marker before the lost offsets, which
     /// end at `lost_end`.
     #[must_use]
-    pub fn outcome(
+    pub(super) fn outcome(
         &self,
         partition: &TopicPartition,
         markers: &RemainingMarkers,
@@ -216,11 +227,10 @@ impl TxnHistory {
         let is_ongoing = ongoing
             .is_some_and(|it| it.producer_epoch == epoch && it.partitions.contains(partition));
         let has_commit = bumped.is_some() || self.counts(partition, producer).commits > 0;
-        let next = markers.by_offset.range((id, lost_end)..=(id, Offset::MAX)).next();
-        match next.map(|(_, marker)| *marker) {
-            Some((it, TxnDecision::Commit)) if it == own_epoch => OpenTxnOutcome::Continues,
+        match markers.next(id, lost_end) {
+            Some((_, it, TxnDecision::Commit)) if it == own_epoch => OpenTxnOutcome::Continues,
             // That marker may end this transaction or a later one.
-            Some((_, TxnDecision::Abort)) if has_aborts => OpenTxnOutcome::Unknown,
+            Some((.., TxnDecision::Abort)) if has_aborts => OpenTxnOutcome::Unknown,
             None if is_ongoing => OpenTxnOutcome::Continues,
             _ if has_commit => OpenTxnOutcome::Committed,
             _ => OpenTxnOutcome::Unknown,

@@ -28,6 +28,8 @@ mod error;
 mod expiry;
 pub mod fuzz;
 #[doc(hidden)]
+pub mod gaps;
+#[doc(hidden)]
 pub mod history;
 mod in_flight;
 mod init_producer_id;
@@ -45,9 +47,6 @@ mod shard;
 mod stale_read_check;
 pub mod state;
 pub mod summary;
-#[deprecated]
-#[doc(hidden)]
-pub use self::InitProducerIdResult as Initialized;
 #[cfg(test)]
 mod tests;
 mod timeout;
@@ -215,12 +214,12 @@ pub struct TxnCoordinator {
 }
 
 impl TxnCoordinator {
-    /// Creates a coordinator for [`Deployment::SingleNode`] that leads no partitions.
+    /// Creates a coordinator that leads no partitions.
     #[must_use]
-    pub fn new(config: TxnConfig) -> Self {
+    pub fn for_deployment(config: TxnConfig, deployment: Deployment) -> Self {
         Self {
             config,
-            replaceable: false,
+            replaceable: deployment == Deployment::Replicated,
             is_leased: false,
             ordered_log: OrderedLog::default(),
             first_epoch: 0,

@@ -1,13 +1,7 @@
 //! The coordinator's requests as structs.
 
-use alloc::vec::Vec;
-
-use super::{InitProducerId, TxnCoordinator, TxnReplyTo};
-use crate::time::Now;
-use crate::types::{
-    NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId, RequestId, TopicPartition,
-    TxnDecision,
-};
+use super::InitProducerId;
+use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
 
 /// The transaction protocol of a request.
 ///
@@ -64,35 +58,5 @@ impl InitProducerId {
             enable_2pc: false,
             keep_prepared: false,
         }
-    }
-}
-
-impl TxnCoordinator {
-    /// Adds partitions to a producer's transaction, and opens it if necessary. The response is a
-    /// [`TxnReply::AddPartitions`](super::TxnReply::AddPartitions).
-    pub fn add(
-        &mut self,
-        now: Now,
-        to: TxnReplyTo,
-        producer: TxnProducer<'_>,
-        partitions: Vec<TopicPartition>,
-    ) {
-        let TxnProducer { transactional_id, id, epoch, protocol } = producer;
-        let version = if protocol == TxnProtocol::V2 { 2 } else { 0 };
-        self.add_partitions(now, to, transactional_id, id, epoch, partitions, version);
-    }
-
-    /// Commits or aborts a producer's transaction. The response is a
-    /// [`TxnReply::EndTxn`](super::TxnReply::EndTxn), and precedes the markers unless the log is
-    /// [ordered](Self::set_ordered_log).
-    pub fn end(
-        &mut self,
-        now: Now,
-        to: RequestId,
-        producer: TxnProducer<'_>,
-        decision: TxnDecision,
-    ) {
-        let TxnProducer { transactional_id, id, epoch, protocol } = producer;
-        self.end_txn(now, to, transactional_id, id, epoch, decision, protocol == TxnProtocol::V2);
     }
 }

@@ -11,7 +11,6 @@
 use alloc::sync::Arc;
 use alloc::vec;
 
-use super::TxnConfig;
 use super::in_flight::TxnAppendPurpose;
 use super::shard::PendingTransition;
 use super::{
@@ -32,18 +31,6 @@ pub enum Deployment {
 }
 
 impl TxnCoordinator {
-    /// Creates a coordinator that leads no partitions.
-    #[must_use]
-    pub fn for_deployment(config: TxnConfig, deployment: Deployment) -> Self {
-        Self { replaceable: deployment == Deployment::Replicated, ..Self::new(config) }
-    }
-
-    /// Changes the deployment to [`Deployment::Replicated`], which has no ordered log.
-    pub fn may_be_replaced(&mut self) {
-        self.set_ordered_log(false);
-        self.replaceable = true;
-    }
-
     /// Declares that responses are sent only while this node holds a valid lease. The lease relies
     /// on clocks, which is sufficient for verification because it only guards against late batches.
     #[doc(hidden)]

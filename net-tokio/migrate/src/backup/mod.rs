@@ -12,7 +12,7 @@ use verdict_core::backup::{
 };
 pub use verdict_core::backup::{BackupError, BackupInfo, BackupReport, PruneReport};
 use verdict_core::damage::Progress;
-use verdict_server::cluster::without_password;
+use verdict_server::cluster::BucketAddress;
 use verdict_server::storage::{DataDir, DataDirError};
 use verdict_transport::clock::wall_ms;
 use verdict_transport::entropy::entropy;
@@ -58,27 +58,18 @@ pub enum DataLocation {
     Bucket(String),
 }
 
-/// Returns a bucket's address without options. Its name for messages may be abbreviated.
-fn place_of(url: &str) -> String {
-    if url.starts_with("postgres") && url.contains("://") {
-        without_password(url)
-    } else {
-        url.to_owned()
-    }
-}
-
 impl DataLocation {
-    fn place(&self) -> String {
+    fn directory(&self) -> Option<PathBuf> {
         match self {
-            Self::Directory(_) => self.name(),
-            Self::Bucket(url) => place_of(url),
+            Self::Directory(path) => Some(path.clone()),
+            Self::Bucket(url) => local_path(url),
         }
     }
 
     fn name(&self) -> String {
         match self {
             Self::Directory(path) => path.display().to_string(),
-            Self::Bucket(url) => without_password(url),
+            Self::Bucket(url) => BucketAddress::name_of(url),
         }
     }
 }
@@ -142,7 +133,7 @@ impl BackupStore {
         is_full: bool,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<BackupReport, BackupFailure> {
-        ensure_exists(&source.place())?;
+        ensure_exists(source.directory())?;
         self.ensure_separate(source)?;
         let entropy = entropy().map_err(ImportFailure::io(Path::new(&self.name())))?;
         let mut options = BackupOptions::new(wall_ms(), entropy);
@@ -246,22 +237,28 @@ impl BackupStore {
         &self,
         work: impl FnOnce(&mut BucketIo<'_>) -> Result<T, BackupFailure>,
     ) -> Result<T, BackupFailure> {
-        ensure_exists(&self.url)?;
+        ensure_exists(local_path(&self.url))?;
         with_bucket(&self.url, BucketRole::Backups, work)
     }
 
     fn name(&self) -> String {
-        without_password(&self.url)
+        BucketAddress::name_of(&self.url)
     }
 
     fn ensure_separate(&self, data: &DataLocation) -> Result<(), BackupFailure> {
-        let backups = place_of(&self.url);
-        let source = data.place();
-        let contains = |outer: &str, inner: &str| match (local_path(outer), local_path(inner)) {
-            (Some(outer), Some(inner)) => Ok(outer.exists() && is_inside(inner, outer)?),
-            _ => Ok::<_, ImportFailure>(Path::new(inner).starts_with(outer)),
+        let overlaps = if let Some((data, backups)) = data.directory().zip(local_path(&self.url)) {
+            let contains = |outer: &Path, inner| {
+                Ok::<_, ImportFailure>(outer.exists() && is_inside(inner, outer)?)
+            };
+            contains(&data, &backups)? || contains(&backups, &data)?
+        } else {
+            // An invalid address gets its own error when it is opened.
+            let (data, backups) = (data.name(), self.name());
+            BucketAddress::parse(&self.url).is_ok()
+                && (Path::new(&data).starts_with(&backups)
+                    || Path::new(&backups).starts_with(&data))
         };
-        if contains(&source, &backups)? || contains(&backups, &source)? {
+        if overlaps {
             return Err(BackupFailure::Overlap(self.name(), data.name()));
         }
         Ok(())
@@ -269,11 +266,9 @@ impl BackupStore {
 }
 
 /// Checks a directory before it is opened as a bucket, which would create it.
-fn ensure_exists(url: &str) -> Result<(), BackupFailure> {
-    match local_path(url) {
-        Some(path) if !path.is_dir() => {
-            Err(BackupFailure::NoDirectory(without_password(&path.to_string_lossy()).into()))
-        }
+fn ensure_exists(directory: Option<PathBuf>) -> Result<(), BackupFailure> {
+    match directory {
+        Some(path) if !path.is_dir() => Err(BackupFailure::NoDirectory(path)),
         _ => Ok(()),
     }
 }

@@ -167,8 +167,7 @@ async fn with_retries<T, F: Future<Output = Result<T, BucketError>>>(
     }
 }
 
-/// Returns the directory that a bucket URL refers to, if it is local.
-pub(crate) fn local_path(url: &str) -> Option<&std::path::Path> {
-    let (scheme, path) = url.split_once("://").unwrap_or(("file", url));
-    (scheme == "file").then(|| path.as_ref())
+/// Returns the directory that a bucket's address names, if it is local.
+pub(crate) fn local_path(address: &str) -> Option<std::path::PathBuf> {
+    verdict_server::cluster::BucketAddress::parse(address).ok()?.directory().map(Into::into)
 }

@@ -12,7 +12,6 @@ use std::{fs, io};
 use bytes::Bytes;
 use verdict_core::cluster::BucketOp;
 use verdict_core::cluster::migration::{BucketUpload, founded_by, founding_key};
-use verdict_core::config::BrokerConfig;
 use verdict_core::partition::snapshot;
 use verdict_core::store::export::ExportedLog;
 use verdict_core::store::import::data_dir_name;
@@ -38,12 +37,7 @@ const CACHE_DIR: &str = "cache";
 /// uploaded yet. Returns the directory to use as the broker's cache.
 ///
 /// `journal` is the value of `verdict.bucket.journal`.
-pub fn upload(
-    root: &Path,
-    bucket: &str,
-    journal: Option<&str>,
-    config: &BrokerConfig,
-) -> Result<PathBuf, MigrationError> {
+pub fn upload(root: &Path, bucket: &str, journal: Option<&str>) -> Result<PathBuf, MigrationError> {
     let marker = root.join(MOVED_MARKER_FILE);
     let cache = root.join(CACHE_DIR);
     let previous = match fs::read_to_string(&marker) {
@@ -66,9 +60,8 @@ pub fn upload(
         let nonce = entropy().map_err(ImportFailure::io(root))?;
         let now_ms = wall_ms();
         let paused_until = retention_pause_ms(root, now_ms)?.map(|left_ms| now_ms + left_ms);
-        let upload = BucketUpload::new(nonce, source.leader_epoch)
-            .with_format_of(config)
-            .with_retention_paused_until(paused_until);
+        let upload =
+            BucketUpload::new(nonce, source.leader_epoch).with_retention_paused_until(paused_until);
         let first_put = upload_logs(&source, root, &client, upload)?;
         // Keep the earlier nonces: the PUT of an interrupted upload may still succeed, and is
         // equally valid.

@@ -16,9 +16,6 @@ mod parse;
 mod write;
 
 pub use self::parse::ParseError;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::format::*;
 use crate::peer::SnapshotDamage;
 
 /// A parsed recording file.

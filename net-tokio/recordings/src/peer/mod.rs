@@ -9,9 +9,6 @@ use verdict_core::wire::{Request, Response, WireError};
 
 pub use self::node::NodePeer;
 pub use self::socket::{Restarter, SocketPeer};
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::peer::*;
 
 /// The outcome of a request.
 #[derive(Clone, Debug)]

@@ -83,7 +83,7 @@ const STEPS: &[(&str, BuildRequest)] = &[
 
 /// Returns whether `word` is the name of a step.
 #[must_use]
-pub fn is_verb(word: &str) -> bool {
+pub(crate) fn is_verb(word: &str) -> bool {
     word == ANSWER || STEPS.iter().any(|(step, _)| *step == word)
 }
 

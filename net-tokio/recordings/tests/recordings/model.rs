@@ -15,7 +15,7 @@
 use std::path::PathBuf;
 
 use crate::history_builder::{HistoryBuilder, ResponseSource};
-use verdict_judge::oracles::check_history;
+use verdict_judge::oracles::assess_history;
 use verdict_recordings::Recording;
 
 /// Recordings that the model does not cover, with the reason.
@@ -59,7 +59,7 @@ fn first_violation(recording: &Recording, source: ResponseSource) -> Option<(usi
 }
 
 fn o13_violation(builder: &HistoryBuilder) -> Option<String> {
-    let violations = check_history(&builder.history);
+    let violations = assess_history(&builder.history).violations;
     violations.into_iter().find(|found| found.oracle == 13).map(|found| found.what)
 }
 

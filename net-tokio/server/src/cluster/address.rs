@@ -1,13 +1,15 @@
-//! Distinguishes a directory from a mistyped address of another store, and keeps passwords out of messages.
+//! The address of a bucket. It prints no secret, and a mistyped address never becomes a directory.
 
+use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The start of a relative path that is more likely a connection string, a mistyped URL, an endpoint or
-/// a variable that was not expanded.
+/// What makes a relative path more likely a connection string, a mistyped URL, an endpoint or a variable that was
+/// not expanded.
 static OTHER_ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"^(~/|[^/]*[=:@$]|(s3|gs|az|abfss?|https?|postgres(ql)?)//|[^/]*\.(amazonaws\.com|googleapis\.com|windows\.net)(/|$))";
+    let pattern = r"^(~/|[^/]*[=:@$]|(s3|gs|az|abfss?|https?|postgres(ql)?)(;|\W*//)|[^/]*\.(amazonaws\.com|googleapis\.com|windows\.net)(/|$)|[^./].*[?&;]\w+=)";
     Regex::new(pattern).expect("the pattern is valid")
 });
 /// The colons of a time are common in the name of a backup.
@@ -15,44 +17,134 @@ static TIME: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new("[0-9]{4}-?[0-9]{2}-?[0-9]{2}[T_ -][0-9:.+-]+").expect("the pattern is valid")
 });
 
-/// Returns whether an address is a path that is meant as one. An existing directory always is.
-pub(super) fn is_directory(address: &str) -> bool {
-    !address.contains("://")
-        && (!OTHER_ADDRESS.is_match(&TIME.replace_all(address, "0"))
-            || std::path::Path::new(address).is_dir())
+/// The reason why a text is no address. It never repeats the text, in which a password can be anywhere.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidAddress {
+    /// It has no scheme, and does not look like a path.
+    #[error(
+        "it is neither a URL nor clearly a directory; write postgres://USER@HOST/DATABASE, s3://BUCKET, or a path that starts with / or ./"
+    )]
+    Unclear,
+    /// No store has this scheme.
+    #[error("unsupported scheme {0}://; use s3://, gs://, az://, abfss:// or postgres://")]
+    UnsupportedScheme(String),
+    /// The URL of an object store names no bucket.
+    #[error("the URL has no bucket name")]
+    MissingBucketName,
+    /// The URL of an object store has more than a bucket and a prefix.
+    #[error(
+        "the URL seems to contain credentials, a port or options; set those in the provider's environment variables"
+    )]
+    CredentialsInUrl,
+    /// The parts of a PostgreSQL URL cannot be told apart.
+    #[error(
+        "the URL must have the form postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded"
+    )]
+    MalformedDatabase,
 }
 
-/// Returns a bucket's URL or path for use in messages: without a password and without options.
-#[must_use]
-pub fn without_password(bucket: &str) -> String {
-    #[cfg(not(madsim))]
-    if let Some(name) = super::postgres::name_of(bucket) {
-        return name;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Provider {
+    Amazon,
+    Google,
+    Azure,
+}
+
+/// Where the objects of a bucket are.
+#[derive(Clone, PartialEq, Eq)]
+#[cfg_attr(madsim, expect(dead_code, reason = "the test provides the store"))]
+pub(super) enum Location {
+    Directory(PathBuf),
+    /// `bucket` is the URL without the prefix.
+    Cloud {
+        provider: Provider,
+        bucket: String,
+        prefix: String,
+    },
+    /// The whole URL, which can have a password.
+    Database(String),
+}
+
+/// The URL or the path of a bucket. `Display` and `Debug` show it without a password and without options.
+#[derive(Clone, PartialEq, Eq)]
+pub struct BucketAddress {
+    name: String,
+    pub(super) location: Location,
+}
+
+impl BucketAddress {
+    /// Parses an address. An existing directory is always valid.
+    ///
+    /// # Errors
+    /// Fails if the text is neither the URL of a supported store nor clearly a path.
+    pub fn parse(text: &str) -> Result<Self, InvalidAddress> {
+        let address = |location| Self { name: text.to_owned(), location };
+        let Some((scheme, rest)) = text.split_once("://") else {
+            let is_path =
+                !OTHER_ADDRESS.is_match(&TIME.replace_all(text, "0")) || Path::new(text).is_dir();
+            return is_path
+                .then(|| address(Location::Directory(text.into())))
+                .ok_or(InvalidAddress::Unclear);
+        };
+        let provider = match scheme {
+            "file" => return Ok(address(Location::Directory(rest.into()))),
+            #[cfg(not(madsim))]
+            "postgres" | "postgresql" => {
+                let name =
+                    super::postgres::name_of(text).ok_or(InvalidAddress::MalformedDatabase)?;
+                return Ok(Self { name, location: Location::Database(text.to_owned()) });
+            }
+            "s3" => Provider::Amazon,
+            "gs" => Provider::Google,
+            "az" | "abfs" | "abfss" => Provider::Azure,
+            _ if scheme.chars().all(|it| it.is_ascii_alphanumeric() || it == '+') => {
+                return Err(InvalidAddress::UnsupportedScheme(scheme.to_owned()));
+            }
+            _ => return Err(InvalidAddress::Unclear),
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() {
+            return Err(InvalidAddress::MissingBucketName);
+        }
+        if bucket.contains([':', ';', '=']) || rest.contains('?') {
+            return Err(InvalidAddress::CredentialsInUrl);
+        }
+        let (bucket, prefix) =
+            (format!("{scheme}://{bucket}"), prefix.trim_matches('/').to_owned());
+        Ok(address(Location::Cloud { provider, bucket, prefix }))
     }
-    let is_scheme = |text: &str| text.chars().all(|it| it.is_ascii_alphanumeric() || it == '+');
-    let (start, rest) = match bucket.find("://") {
-        Some(at) if is_scheme(&bucket[..at]) => bucket.split_at(at + 3),
-        _ => ("", bucket),
-    };
-    // In an invalid address, a password can be anywhere.
-    let text = rest.to_ascii_lowercase().replace(' ', "");
-    // Without the host, the password is in the place of the port.
-    let authority = rest.split('/').next().unwrap_or_default();
-    let port = authority.split_once(':').filter(|_| !start.is_empty());
-    let has_password = port.is_some_and(|(_, port)| port.parse::<u16>().is_err())
-        || ["password=", "pwd=", "accountkey=", "sig="].iter().any(|it| text.contains(it))
-        || (!rest.starts_with('/')
-            && rest.split_once(':').is_some_and(|(_, after)| after.contains('@')));
-    if has_password { format!("{start}…") } else { bucket.to_owned() }
+
+    /// Returns the name of an address for a message that does not depend on its being valid.
+    #[must_use]
+    pub fn name_of(text: &str) -> String {
+        Self::parse(text).map_or_else(|_| "(invalid address)".to_owned(), |address| address.name)
+    }
+
+    /// Returns the directory, if the bucket is one.
+    #[must_use]
+    pub fn directory(&self) -> Option<&Path> {
+        match &self.location {
+            Location::Directory(path) => Some(path),
+            Location::Cloud { .. } | Location::Database(_) => None,
+        }
+    }
+
+    /// Returns whether the bucket is a PostgreSQL database.
+    #[must_use]
+    pub const fn is_database(&self) -> bool {
+        matches!(self.location, Location::Database(_))
+    }
 }
 
-/// Returns the URL of an HTTP endpoint without a user and a password. No client sends those, but their
-/// errors repeat them.
-pub(super) fn without_login(endpoint: &str) -> String {
-    let start = endpoint.find("://").map_or(0, |at| at + 3);
-    match endpoint[start..].rsplit_once('@') {
-        Some((login, rest)) if login.contains(':') => format!("{}{rest}", &endpoint[..start]),
-        _ => endpoint.to_owned(),
+impl fmt::Display for BucketAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl fmt::Debug for BucketAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.name, f)
     }
 }
 
@@ -61,52 +153,51 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_of_another_store_is_no_directory_and_shows_no_password() {
+    fn mistyped_address_is_rejected_and_its_error_has_no_password() {
         for address in [
             "host=db password = secret",
             "Server=db;Pwd=secret://",
             "postgres:/u:secret@db/x",
             "u:secret@db/x",
+            "db/x?password=secret",
             "s3:orders",
             "s3//orders",
+            "s3;//orders",
             "arn:aws:s3:::orders",
             "10.0.0.12:9000/orders",
             "orders.s3.amazonaws.com",
             "${BUCKET}",
-        ] {
-            assert!(!is_directory(address), "{address}");
-            assert!(!without_password(address).contains("secret"), "{address}");
-        }
-    }
-
-    #[test]
-    fn endpoint_loses_only_its_login() {
-        for endpoint in ["http://u:a/b@c@h:1/x", "http://h:1/x"] {
-            assert_eq!(without_login(endpoint), "http://h:1/x");
-        }
-    }
-
-    #[test]
-    fn error_for_a_malformed_url_has_no_password() {
-        for url in [
+            "postgress://u:secret@db/x",
             "postgres://u:secret/db",
             "postgres://u@127.0.0.1:1/db&password=secret",
             "s3://key:secret/secret@bucket",
             "s3://key:1/secret@bucket",
+            "s3://key:secret@bucket",
+            "az://container/x?sig=secret",
+            "az://container;AccountKey=secret",
             "gs://key:secret",
         ] {
-            let error = crate::cluster::BucketClient::open(url).err().expect(url).to_string();
-            assert!(!error.contains("secret"), "{error}");
+            let error = BucketAddress::parse(address).expect_err(address);
+            assert!(!format!("{error} {error:?}").contains("secret"), "{address}");
         }
+    }
+
+    #[test]
+    fn database_is_shown_without_its_password() {
+        let address = BucketAddress::parse("postgres://u:secret@h/db?password=secret").unwrap();
+        assert_eq!(format!("{address} {address:?}"), r#"postgres://u@h/db "postgres://u@h/db""#);
     }
 
     #[test]
     fn ordinary_path_is_a_directory() {
         for path in
-            ["bucket", "my data/a=b", "./a=b", "/srv/a:b@c", "backup-2027-01-02T10:00:00+01:00"]
+            ["bucket", "my data/a=b", "./a?b=c", "/srv/a:b@c", "backup-2027-01-02T10:00:00+01:00"]
         {
-            assert!(is_directory(path), "{path}");
-            assert_eq!(without_password(path), path);
+            let address = BucketAddress::parse(path).unwrap();
+            assert_eq!(
+                (address.directory(), address.to_string()),
+                (Some(path.as_ref()), path.into())
+            );
         }
     }
 }

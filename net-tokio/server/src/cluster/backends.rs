@@ -14,7 +14,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
 use verdict_collections::ChunkMap;
 
-use super::address::{is_directory, without_login, without_password};
+use super::address::{BucketAddress, Location, Provider};
 use super::credentials::RenewingCredentials;
 use super::listing::{Backend, PagedListing};
 
@@ -25,18 +25,6 @@ const CLIENT_TIMEOUT: &str = "1h";
 /// The reason why a store cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OpenFailure {
-    #[error("the URL has no bucket name")]
-    MissingBucketName,
-    #[error(
-        "it is neither a URL nor clearly a directory; write postgres://USER@HOST/DATABASE, s3://BUCKET, or a path that starts with / or ./"
-    )]
-    UnclearAddress,
-    #[error(
-        "the URL seems to contain credentials; set those in the provider's environment variables"
-    )]
-    CredentialsInUrl,
-    #[error("unsupported scheme {0}://; use s3://, gs://, az://, abfss:// or postgres://")]
-    UnsupportedScheme(String),
     #[error("the endpoint {0:?} does not start with https:// or http://")]
     InvalidEndpoint(String),
     #[error(transparent)]
@@ -74,6 +62,16 @@ fn variables(override_prefix: Option<&str>) -> Vec<(String, String)> {
         (name.to_ascii_lowercase(), value)
     };
     all.map(normalize).collect()
+}
+
+/// Returns the URL of an HTTP endpoint without a user and a password. No client sends those, but their
+/// errors repeat them.
+fn without_login(endpoint: &str) -> String {
+    let start = endpoint.find("://").map_or(0, |at| at + 3);
+    match endpoint[start..].rsplit_once('@') {
+        Some((login, rest)) if login.contains(':') => format!("{}{rest}", &endpoint[..start]),
+        _ => endpoint.to_owned(),
+    }
 }
 
 /// The inputs of a cloud store's builder.
@@ -176,46 +174,42 @@ fn cloud_backend(
     }
 }
 
-/// Creates the store for a bucket URL or a directory path. Sends no request.
+/// Creates the store for a cloud bucket or a directory. Sends no request.
 pub(super) fn open_store(
-    name: &str,
+    address: &BucketAddress,
     variable_prefix: Option<&str>,
     are_credentials_rejected: &Arc<AtomicBool>,
 ) -> Result<Backend, OpenFailure> {
-    let has_scheme = name.split_once("://").is_some_and(|it| !it.0.contains(['=', '@']));
-    if !has_scheme && !is_directory(name) {
-        return Err(OpenFailure::UnclearAddress);
-    }
-    let (scheme, rest) = name.split_once("://").unwrap_or(("file", name));
-    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-    let config = CloudConfig {
-        url: format!("{scheme}://{bucket}"),
-        variables: variables(variable_prefix),
-        are_credentials_rejected,
-    };
-    let prefix = || Path::parse(prefix.trim_matches('/'));
-    let has_port = bucket.rsplit('@').next().is_some_and(|host| host.contains(':'));
-    match scheme {
-        "file" => {
-            crate::storage::private_files::create_root(rest.as_ref())?;
-            let store = Arc::new(LocalFileSystem::new_with_prefix(rest)?.with_fsync(true));
+    match &address.location {
+        Location::Directory(root) => {
+            crate::storage::private_files::create_root(root)?;
+            let store = Arc::new(LocalFileSystem::new_with_prefix(root)?.with_fsync(true));
             Ok(Backend { store, pages: None })
         }
-        _ if bucket.is_empty() => Err(OpenFailure::MissingBucketName),
-        // The library's errors would repeat the URL.
-        "s3" | "gs" | "az" | "abfs" | "abfss" if has_port && without_password(name) != name => {
-            Err(OpenFailure::CredentialsInUrl)
+        Location::Cloud { provider, bucket, prefix } => {
+            let variables = variables(variable_prefix);
+            let config = CloudConfig { url: bucket.clone(), variables, are_credentials_rejected };
+            let prefix = Path::parse(prefix)?;
+            match provider {
+                Provider::Amazon => config.s3(prefix),
+                Provider::Google => config.gcs(prefix),
+                Provider::Azure => config.azure(prefix),
+            }
         }
-        "s3" => config.s3(prefix()?),
-        "gs" => config.gcs(prefix()?),
-        "az" | "abfs" | "abfss" => config.azure(prefix()?),
-        other => Err(OpenFailure::UnsupportedScheme(other.to_owned())),
+        Location::Database(_) => unreachable!("a database is no object store"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn endpoint_loses_only_its_login() {
+        for endpoint in ["http://u:a/b@c@h:1/x", "http://h:1/x"] {
+            assert_eq!(without_login(endpoint), "http://h:1/x");
+        }
+    }
 
     #[test]
     fn name_does_not_select_s3_express_at_another_provider() {

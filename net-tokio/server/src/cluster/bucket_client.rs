@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, Notify, mpsc};
 use verdict_core::cluster::migration::founding_key;
 use verdict_core::cluster::{BucketOp, BucketOutcome, PROBES, RETIRED_KEY};
 
-use super::address::without_password;
+use super::address::{BucketAddress, InvalidAddress};
 use super::backends::OpenFailure;
 use super::bucket_error::BucketError;
 use super::journal_bucket::{self, DATA_PREFIX};
@@ -33,15 +33,24 @@ pub struct BucketClient {
 
 /// The failure to create a [`BucketClient`].
 #[derive(Debug, thiserror::Error)]
-#[error("cannot use bucket {name}: {cause}")]
-pub struct OpenBucketError {
-    name: String,
-    cause: Box<OpenFailure>,
+#[error(transparent)]
+pub struct OpenBucketError(Box<OpenCause>);
+
+#[derive(Debug, thiserror::Error)]
+enum OpenCause {
+    #[error("the address of the {0} is invalid: {1}")]
+    Address(&'static str, InvalidAddress),
+    #[error("cannot use bucket {0}: {1}")]
+    Store(BucketAddress, OpenFailure),
 }
 
-fn open(name: &str, variable_prefix: Option<&str>) -> Result<Store, OpenBucketError> {
-    Store::open(name, variable_prefix)
-        .map_err(|cause| OpenBucketError { name: without_password(name), cause: Box::new(cause) })
+/// Opens the main bucket, or the journal bucket with the prefix of its variables.
+fn open(text: &str, variable_prefix: Option<&str>) -> Result<Store, OpenBucketError> {
+    let role = if variable_prefix.is_some() { "journal bucket" } else { "bucket" };
+    let failed = |cause| OpenBucketError(Box::new(cause));
+    let address =
+        BucketAddress::parse(text).map_err(|cause| failed(OpenCause::Address(role, cause)))?;
+    Store::open(&address, variable_prefix).map_err(|cause| failed(OpenCause::Store(address, cause)))
 }
 
 impl BucketClient {
@@ -314,7 +323,7 @@ mod tests {
     fn invalid_bucket_url_is_rejected() {
         for name in ["http://x/y", "s3://", "ftp://x"] {
             let open_error = BucketClient::open(name).err().expect("rejected").to_string();
-            assert!(open_error.starts_with(&format!("cannot use bucket {name}")), "{open_error}");
+            assert!(open_error.starts_with("the address of the bucket is invalid"), "{open_error}");
         }
     }
 }

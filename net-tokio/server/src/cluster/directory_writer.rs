@@ -31,16 +31,8 @@ pub(super) struct DirectoryWriter {
 }
 
 impl DirectoryWriter {
-    /// Returns the writer for a bucket, if it is a directory.
-    pub(super) fn of(name: &str) -> Option<Arc<Self>> {
-        let (scheme, path) = name.split_once("://").unwrap_or(("file", name));
-        (scheme == "file").then(|| {
-            Arc::new(Self {
-                root: path.into(),
-                writes: AtomicU64::new(0),
-                creating: Mutex::default(),
-            })
-        })
+    pub(super) fn new(root: &Path) -> Arc<Self> {
+        Arc::new(Self { root: root.into(), writes: AtomicU64::new(0), creating: Mutex::default() })
     }
 
     /// Creates an object durably, unless it exists.
@@ -153,7 +145,7 @@ mod tests {
         fs::write(dir.path().join("upload#1"), "abandoned").unwrap();
         let in_use = File::create(dir.path().join("upload#2")).unwrap();
         in_use.lock().unwrap();
-        let writer = DirectoryWriter::of(dir.path().to_str().unwrap()).unwrap();
+        let writer = DirectoryWriter::new(dir.path());
         assert_eq!(writer.write("a/b", &["data".into()]).unwrap(), BucketOutcome::Done);
         let mut names: Vec<_> =
             fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name()).collect();
@@ -196,7 +188,7 @@ mod tests {
         let later = file.metadata().unwrap().modified().unwrap() + Duration::from_secs(86_400);
         file.set_modified(later).unwrap();
         File::create(&old).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        DirectoryWriter::of(dir.path().to_str().unwrap()).unwrap().remove_abandoned().unwrap();
+        DirectoryWriter::new(dir.path()).remove_abandoned().unwrap();
         assert_eq!([new.exists(), old.exists()], [true, false]);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use object_store::ObjectStore;
 use verdict_collections::ChunkMap;
 
+use super::address::BucketAddress;
 use super::listing::Backend;
 
 thread_local! {
@@ -27,10 +28,12 @@ pub fn register_store(url: &str, store: Arc<dyn ObjectStore>) {
 
 /// Returns the store that is registered for a bucket URL.
 pub(super) fn open_store(
-    url: &str,
+    address: &BucketAddress,
     _variable_prefix: Option<&str>,
     _are_credentials_rejected: &Arc<AtomicBool>,
 ) -> Result<Backend, OpenFailure> {
-    let store = STORES.with_borrow(|stores| stores.get(url).cloned()).ok_or(OpenFailure)?;
+    let store = STORES
+        .with_borrow(|stores| stores.get(&address.to_string()).cloned())
+        .ok_or(OpenFailure)?;
     Ok(Backend { store, pages: None })
 }

@@ -40,7 +40,7 @@ use verdict_core::node::NodeView;
 use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
-pub use self::address::without_password;
+pub use self::address::{BucketAddress, InvalidAddress};
 #[cfg(madsim)]
 pub use self::backends::register_store;
 pub use self::bucket_client::{BucketClient, OpenBucketError};
@@ -49,7 +49,7 @@ use self::bucket_worker::BucketWorker;
 pub(crate) use self::inter_broker_config::InterBrokerConfig;
 use self::peers::{OutboundRequest, PeerContext};
 #[cfg(not(madsim))]
-pub use self::postgres::{fuzz_database_evidence, fuzz_database_url, is_database_url};
+pub use self::postgres::{fuzz_database_evidence, fuzz_database_url};
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, StateMachine};
 use crate::dispatch::events::{NodeNotice, UrgentInput};

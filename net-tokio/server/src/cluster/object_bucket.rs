@@ -11,6 +11,7 @@ use object_store::{
 };
 use verdict_core::cluster::{BucketOp, BucketOutcome, ObjectVersion};
 
+use super::address::BucketAddress;
 use super::backends::{OpenFailure, open_store};
 use super::bucket_error::{BucketError, FailureKind, is_absent};
 use super::listing::Backend;
@@ -35,15 +36,18 @@ pub(super) struct ObjectBucket {
 }
 
 impl ObjectBucket {
-    pub(super) fn open(name: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
+    pub(super) fn open(
+        address: &BucketAddress,
+        variable_prefix: Option<&str>,
+    ) -> Result<Self, OpenFailure> {
         let are_credentials_rejected = Arc::default();
-        let backend = open_store(name, variable_prefix, &are_credentials_rejected)?;
+        let backend = open_store(address, variable_prefix, &are_credentials_rejected)?;
         Ok(Self {
-            name: super::address::without_password(name),
+            name: address.to_string(),
             backend,
             rejected_puts: Mutex::default(),
             #[cfg(not(madsim))]
-            directory: super::directory_writer::DirectoryWriter::of(name),
+            directory: address.directory().map(super::directory_writer::DirectoryWriter::new),
             #[cfg(not(madsim))]
             directory_threads: Box::new(super::directory_threads::DirectoryThreads::new()),
             are_credentials_rejected,

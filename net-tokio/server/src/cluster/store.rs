@@ -1,17 +1,17 @@
 //! One bucket, whichever kind of store holds it.
 
-use super::address::without_password;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use verdict_core::batch::join;
 use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue};
 
+use super::address::BucketAddress;
 use super::backends::OpenFailure;
 use super::bucket_error::BucketError;
 use super::object_bucket::ObjectBucket;
 #[cfg(not(madsim))]
-use super::postgres::{PostgresBucket, is_database_url};
+use super::postgres::PostgresBucket;
 use super::request::{Progress, ProgressFn, method};
 
 /// One bucket of an object store, a directory or a database.
@@ -28,14 +28,17 @@ enum StoreKind {
 }
 
 impl Store {
-    pub(super) fn open(url: &str, variable_prefix: Option<&str>) -> Result<Self, OpenFailure> {
-        let name = without_password(url);
+    pub(super) fn open(
+        address: &BucketAddress,
+        variable_prefix: Option<&str>,
+    ) -> Result<Self, OpenFailure> {
+        let name = address.to_string();
         #[cfg(not(madsim))]
-        if is_database_url(url) {
+        if let super::address::Location::Database(url) = &address.location {
             let kind = StoreKind::Postgres(PostgresBucket::open(url, &name, variable_prefix)?);
             return Ok(Self { name, kind });
         }
-        let kind = StoreKind::Objects(ObjectBucket::open(url, variable_prefix)?);
+        let kind = StoreKind::Objects(ObjectBucket::open(address, variable_prefix)?);
         Ok(Self { name, kind })
     }
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use verdict_core::access::Principal;
 use verdict_core::config::{
-    BrokerConfig, ConfigError, Durability, FileError, entries, is_server_key,
+    BrokerConfig, ConfigError, Durability, FileError, NodeLimits, entries, is_server_key,
 };
 pub use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::config_providers::ConfigProviders;
@@ -145,7 +145,6 @@ impl ServerConfig {
     /// # Errors
     /// Returns the first error of [`Self::resolve`].
     pub fn finish(&mut self) -> Result<Vec<String>, ServerConfigError> {
-        self.broker.adjust_formerly_ignored();
         self.broker.validate()?;
         let first = |errors: Vec<InvalidConfig>| errors.first().map(ToString::to_string);
         self.resolve()
@@ -158,7 +157,6 @@ impl ServerConfig {
     /// # Errors
     /// Returns all errors, so that they can be fixed together.
     pub fn resolve(&mut self) -> Result<Vec<String>, Vec<InvalidConfig>> {
-        self.broker.adjust_formerly_ignored();
         let mut errors: Vec<InvalidConfig> =
             self.broker.contradictions().iter().filter_map(contradiction_error).collect();
         errors.extend(self.asked.errors());
@@ -170,8 +168,13 @@ impl ServerConfig {
                 .extend(set.err().map(|error| InvalidConfig::new("broker.id", error.to_string())));
         }
         let mut warnings = self.asked.warnings();
-        warnings.extend(self.broker.adjustments.drain(..).map(|it| it.to_string()));
-        let asks_for_direct_writes = (0..i64::MAX).contains(&self.broker.verdict_place_bytes);
+        warnings.extend(self.broker.custom_replica_selector().map(|class| {
+            format!(
+                "replica.selector.class: Verdict cannot load {class}, and selects replicas by rack"
+            )
+        }));
+        let asks_for_direct_writes =
+            (0..i64::MAX).contains(&self.broker.verdict_direct_write_bytes);
         if asks_for_direct_writes && self.broker.verdict_durability == Durability::Fsync {
             warnings.push(
                 "verdict.direct.write.bytes has no effect with verdict.durability=fsync: every batch \
@@ -221,18 +224,20 @@ impl ServerConfig {
         self.asked.memory_bytes().or_else(resources::detect_memory_limit)
     }
 
-    /// Gives a node its limits on the state that clients create.
-    pub(crate) fn limit_state(&self, node: &mut verdict_core::node::Node, is_clustered: bool) {
+    /// Returns the limits of a node that fit the memory.
+    pub(crate) fn node_limits(&self, is_clustered: bool) -> NodeLimits {
         let memory = self.memory_limit();
         // A takeover adds the state of another broker, which no limit can reject, and the checkpoints of a
         // cluster keep an encoded copy.
         let divisor = if is_clustered { 3 } else { 1 };
+        let mut limits = NodeLimits::default();
         for &kind in verdict_core::node::StateKind::ALL {
             let default = resources::state_bytes(kind, memory) / divisor;
-            node.set_state_limit(kind, self.asked.state_bytes(kind).unwrap_or(default));
+            limits.set_state_bytes(kind, self.asked.state_bytes(kind).unwrap_or(default));
         }
-        node.set_index_limit(resources::share_bytes(memory));
-        node.set_request_limit(resources::request_bytes_max(&self.broker, memory));
+        limits.index_bytes = resources::share_bytes(memory);
+        limits.request_bytes = resources::request_bytes_max(&self.broker, memory);
+        limits
     }
 
     /// Returns the size of the largest request that the broker keeps in memory.
@@ -411,7 +416,7 @@ impl ServerConfig {
 
     /// Returns the idle timeout of connections, or `None` if it is disabled.
     #[must_use]
-    pub fn max_idle(&self) -> Option<Duration> {
+    pub(crate) fn max_idle(&self) -> Option<Duration> {
         u64::try_from(self.broker.connections_max_idle_ms).ok().map(Duration::from_millis)
     }
 

@@ -65,11 +65,6 @@ impl Platform for Linux {
         sync_range(file, bytes, WAIT_BEFORE | WRITE | WAIT_AFTER)
     }
 
-    fn start_write_out(&self, file: &File, bytes: &Range<u64>) {
-        // Only a call that waits consumes a write error.
-        let _ = sync_range(file, bytes, WRITE);
-    }
-
     /// `syncfs` reports errors since Linux 5.8, and on overlayfs since 5.12.
     fn can_sync_file_system(&self, dir: &File) -> bool {
         // Use `uname`, because services and containers may have restricted access to /proc.

@@ -105,9 +105,6 @@ pub trait Platform: Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Starts to write back the dirty pages in a range. The file's next sync reports any error.
-    fn start_write_out(&self, _file: &File, _bytes: &Range<u64>) {}
-
     /// Returns whether [`Platform::sync_file_system`] is equivalent to a sync of every file, and
     /// reports every write-back error since `dir` was opened.
     fn can_sync_file_system(&self, _dir: &File) -> bool {

@@ -15,7 +15,6 @@ use verdict_core::store::export::JOURNAL_FILES;
 
 use super::dir_names::DirNames;
 use super::direct_journal::DirectJournal;
-use super::direct_segments::{DirectSegments, SegmentWrite};
 use super::handle_cache::HandleCache;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
@@ -156,7 +155,6 @@ pub struct DiskFiles {
     dir: DataDir,
     handles: HandleCache,
     journal: Mutex<DirectJournal>,
-    segments: Mutex<DirectSegments>,
     /// `None` for a cache directory, which needs no durability.
     write_back: Option<WriteBack>,
     /// Each [`OpenRegion`] holds a clone.
@@ -177,7 +175,6 @@ impl DiskFiles {
             dir,
             handles: HandleCache::default(),
             journal: Mutex::default(),
-            segments: Mutex::default(),
             write_back,
             open_regions: Arc::new(()),
             open_regions_max: resources::open_regions_max(),
@@ -276,13 +273,6 @@ impl DiskFiles {
         Ok(())
     }
 
-    /// Returns whether a write in the journal's queue is a direct segment write whose response waits
-    /// for a sync. Write-back is continuous if and only if responses do.
-    fn is_awaited_segment(&self, path: &FilePath) -> bool {
-        let is_synced = |it: &WriteBack| it.io_hints().policy().is_continuous;
-        !path.parent().is_empty() && self.write_back.as_ref().is_some_and(is_synced)
-    }
-
     fn sync<'p>(&self, paths: impl IntoIterator<Item = &'p FilePath>) -> io::Result<()> {
         let inside = |path: &'p FilePath| self.resolve(path.as_str()).map(|_| path.as_str());
         let paths: Vec<&str> = paths.into_iter().map(inside).collect::<io::Result<_>>()?;
@@ -334,7 +324,6 @@ impl DiskFiles {
             FileOp::Write { path, position, data, sync: true, lane: IoQueue::Journal }
                 if is_journal(path) && !self.dir.is_cache =>
             {
-                self.segments().close();
                 return self.journal().write(&self.dir.root, path.as_str(), *position, data);
             }
             FileOp::Write { path, .. }
@@ -356,10 +345,6 @@ impl DiskFiles {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn segments(&self) -> MutexGuard<'_, DirectSegments> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn try_perform(&self, op: &FileOp) -> io::Result<FileOutcome> {
         if self.try_direct_write(op)? {
             return Ok(FileOutcome::Done);
@@ -368,12 +353,6 @@ impl DiskFiles {
             FileOp::List { folder } => return self.list(folder),
             FileOp::Length { path } => return self.length(path),
             FileOp::Read { path, position, length } => return self.read(path, *position, *length),
-            FileOp::Write { path, position, data, sync, lane: IoQueue::Journal }
-                if self.is_awaited_segment(path) =>
-            {
-                let write = SegmentWrite { path, position: *position, data, sync: *sync };
-                self.segments().write(write, || self.file(path, true))?;
-            }
             FileOp::Write { path, position, data, sync, .. } => {
                 self.write(path, *position, data, *sync)?;
             }

@@ -4,7 +4,6 @@
 mod cache_dir;
 mod dir_names;
 mod direct_journal;
-mod direct_segments;
 mod dirty_ranges;
 mod disk;
 pub(crate) mod disk_usage;

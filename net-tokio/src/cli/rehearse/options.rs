@@ -120,7 +120,7 @@ pub(in crate::cli) struct Options {
     #[arg(long, value_name = "N", help_heading = SEARCH)]
     pub(super) jobs: Option<usize>,
     /// Stop after this many violations [default: 10]
-    #[arg(long, alias = "findings", value_name = "N", help_heading = SEARCH)]
+    #[arg(long, value_name = "N", help_heading = SEARCH)]
     pub(super) violations: Option<usize>,
     /// Leave out a kind of fault, such as zombie or outage. Can be repeated
     #[arg(long, value_name = "KIND", help_heading = SEARCH)]

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
-use verdict_server::cluster::{ClusterIoConfig, is_database_url, without_password};
+use verdict_server::cluster::{BucketAddress, ClusterIoConfig};
 use verdict_server::config::ServerConfig;
 
 use crate::cli::{CliError, EXIT_CONFIG, EXIT_DATA_DIR};
@@ -43,7 +43,7 @@ pub(super) fn cache_dir(
         return Ok(named);
     }
     // The evidence for a journal bucket is also in the main bucket. That for the main bucket is only here.
-    if is_database_url(bucket) {
+    if BucketAddress::parse(bucket).is_ok_and(|address| address.is_database()) {
         let reason = "a broker whose bucket is PostgreSQL requires a data directory: set --data or log.dirs \
              to one that survives a restart of the machine or the container. The broker records there what the \
              database has acknowledged, and could otherwise not notice that the database has lost writes";
@@ -58,7 +58,7 @@ pub(super) fn cache_dir(
         CliError::new(EXIT_DATA_DIR, reason)
     })?;
     let sanitize = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-    let name: String = without_password(bucket).chars().map(sanitize).collect();
+    let name: String = BucketAddress::name_of(bucket).chars().map(sanitize).collect();
     let end = name.len().saturating_sub(NAME_MAX);
     Ok(user_dir.join(format!("{}-{}", name[end..].trim_matches('-'), config.broker.node_id)))
 }

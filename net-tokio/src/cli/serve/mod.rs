@@ -120,7 +120,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     let source = match config.bucket() {
         Some(bucket) => {
             let dir = clustered::cache_dir(args.data.as_deref(), &config, bucket)?;
-            upload(&dir, bucket, config.journal_bucket(), &config.broker)?
+            upload(&dir, bucket, config.journal_bucket())?
         }
         None => data_dir(&args, &config)?,
     };
@@ -221,7 +221,7 @@ fn describe_storage(config: &ServerConfig, root: &Path, is_ephemeral: bool) -> S
     if let Some(bucket) = config.bucket() {
         return format!(
             "{} (broker {})",
-            verdict_server::cluster::without_password(bucket),
+            verdict_server::cluster::BucketAddress::name_of(bucket),
             config.broker.node_id
         );
     }

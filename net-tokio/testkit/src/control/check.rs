@@ -53,11 +53,11 @@ pub(super) async fn verdict(
     Query(query): Query<CheckQuery>,
 ) -> Result<Response, ApiError> {
     let history = state.injector.history(state.broker).await.map_err(read_error)?;
-    let violation = oracles::check_history(&history).into_iter();
+    let violation = oracles::assess_history(&history).violations.into_iter();
     let mut violations: Vec<ViolationBody> = violation
         .map(|violation| ViolationBody {
             oracle: format!("O{}", violation.oracle),
-            what: violation.what,
+            what: violation.summary().to_owned(),
         })
         .collect();
     let is_write =

@@ -96,7 +96,7 @@ pub struct FaultStatus {
     pub struck: bool,
 }
 
-/// Writes the flag under its current name and under the name that released clients read.
+/// Writes the flag under its current name and under the name that the kits of 0.4.0 read.
 fn serialize_fired<S: Serializer>(fired: &bool, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map([("fired", fired), ("struck", fired)])
 }

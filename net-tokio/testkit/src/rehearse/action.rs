@@ -82,10 +82,10 @@ pub(super) fn is_among(fault: &Fault, names: &[String]) -> bool {
 }
 
 /// Returns the faults with their names from [`FAULT_KINDS`], which readers of a JSON report match.
-pub(super) fn with_released_names(faults: &[Fault]) -> Vec<Fault> {
+pub(super) fn with_report_names(faults: &[Fault]) -> Vec<Fault> {
     let mut faults = faults.to_vec();
     for fault in &mut faults {
-        // The released name for a kill has no argument, and stands for both kinds.
+        // The name that a report has for a kill has no argument, and stands for both kinds.
         if fault.act == SHORT_KILL {
             Kind::CrashClient.name().clone_into(&mut fault.act);
         }
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_reports_keep_the_released_names() {
+    fn json_reports_have_their_documented_names() {
         let faults = |acts: [&str; 5]| acts.map(|act| Fault::at_request("Produce", act));
         let current = faults([
             LATE_KILL,
@@ -177,7 +177,7 @@ mod tests {
             "reject NOT_COORDINATOR",
         ]);
         assert_eq!(
-            with_released_names(&current),
+            with_report_names(&current),
             faults(["kill late", "kill", "drop", "crash 6000", "reject NOT_COORDINATOR"])
         );
     }

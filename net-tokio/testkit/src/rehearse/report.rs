@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::action::ServiceAction;
-use super::action::{kind_of, with_released_names};
+use super::action::{kind_of, with_report_names};
 use super::descriptions::describe_faults;
 use super::error::RunError;
 use super::outcome::RunOutcome;
@@ -190,7 +190,7 @@ impl RehearsalReport {
             };
             json!({
                 "number": number, "description": describe_faults(&run.faults), "status": status,
-                "faults": with_released_names(&run.faults),
+                "faults": with_report_names(&run.faults),
                 "reason": reason, "violation": violation, "seconds": run.duration.as_secs_f64(),
             })
         });
@@ -199,7 +199,7 @@ impl RehearsalReport {
             let file = violation.file.as_ref().and_then(|file| file.as_ref().ok()).map(|file| file.to_string_lossy());
             json!({
                 "kind": violation.outcome.kind(), "title": violation.title,
-                "faults": with_released_names(&violation.redacted_faults),
+                "faults": with_report_names(&violation.redacted_faults),
                 "evidence": violation.diagnosis.evidence, "cause": cause, "advice": advice, "output": violation.output,
                 "reproduced": violation.reproduced, "attempts": violation.attempts,
                 "file": file, "replay": violation.replay_command(),

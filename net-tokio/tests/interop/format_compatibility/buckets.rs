@@ -1,18 +1,25 @@
-//! Tests the same data in a bucket: a bucket of format 1, a data directory that is migrated into a
+//! Tests the same data in a bucket: a bucket of each format, a data directory that is migrated into a
 //! bucket, and the migration back.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use rdkafka::consumer::Consumer;
+use rdkafka::{Message, Offset, TopicPartitionList};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{FixtureBroker, SETTINGS, assert_fixture_data, contents, open, read, restore, unpack};
+use super::{
+    FixtureBroker, SETTINGS, assert_fixture_data, consumer, contents, open, orders, read, restore,
+    unpack,
+};
+use crate::support::TIMEOUT;
 
 /// A clustered broker that uses the subdirectories `bucket` and `data` of its root directory.
 pub(super) struct ClusteredBroker {
     root: PathBuf,
+    id: i32,
     address: String,
     process: Child,
 }
@@ -31,16 +38,20 @@ fn error_output(root: &Path, words: &str) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-const SERVE: &str = "serve --bucket bucket --data data --node-id 1";
+const SERVE: &str = "serve --bucket bucket --data data --node-id";
 
 impl ClusteredBroker {
     pub(super) fn start(root: &Path) -> Self {
-        let address = crate::support::reserved_address();
-        Self { process: Self::serve(root, &address), root: root.to_owned(), address }
+        Self::start_as(root, 1)
     }
 
-    fn serve(root: &Path, address: &str) -> Child {
-        let mut command = verdict(root, &format!("{SERVE} --log warn --listen {address}"));
+    fn start_as(root: &Path, id: i32) -> Self {
+        let address = crate::support::reserved_address();
+        Self { process: Self::serve(root, id, &address), root: root.to_owned(), id, address }
+    }
+
+    fn serve(root: &Path, id: i32, address: &str) -> Child {
+        let mut command = verdict(root, &format!("{SERVE} {id} --log warn --listen {address}"));
         for (name, value) in SETTINGS {
             command.args(["-o", &format!("{name}={value}")]);
         }
@@ -71,7 +82,7 @@ impl FixtureBroker for ClusteredBroker {
 
     fn crash(&mut self) {
         self.kill();
-        self.process = Self::serve(&self.root, &self.address);
+        self.process = Self::serve(&self.root, self.id, &self.address);
     }
 }
 
@@ -89,18 +100,72 @@ fn with_fixture(dir: &str, stored: &str) -> TempDir {
     root
 }
 
+fn with_bucket(fixture: &str) -> TempDir {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    std::fs::create_dir(root.path().join("bucket")).expect("created");
+    unpack(fixture, &root.path().join("bucket"));
+    root
+}
+
+/// Runs a command that must succeed, and returns its stdout.
+fn output(root: &Path, words: &str) -> String {
+    let output = verdict(root, words).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn format_1_bucket_is_read_completely() {
-    let root = with_fixture("bucket", "bucket");
+async fn crashed_bucket_is_upgraded_by_a_broker_with_a_new_id() {
+    for format in 2..=4 {
+        let fixture = format!("format-{format}/bucket");
+        let root = with_bucket(&fixture);
+        let checked_format = || output(root.path(), "check --bucket bucket");
+        assert!(checked_format().contains(&format!("bucket format: {format}")));
+        assert_fixture_data(ClusteredBroker::start_as(root.path(), 7), &fixture, 12).await;
+        assert!(checked_format().contains("bucket format: 4"));
+    }
+}
+
+#[test]
+fn repair_upgrades_a_damaged_bucket_and_keeps_its_other_records() {
+    for format in [2, 3] {
+        let root = with_bucket(&format!("format-{format}/damaged-bucket"));
+        let before = contents(root.path());
+        let plan = output(root.path(), "repair --bucket bucket");
+        assert!(plan.contains(&format!("upgrade the bucket from format {format} to 4")), "{plan}");
+        assert!(contents(root.path()) == before, "the dry run changed the bucket");
+        output(root.path(), "repair --bucket bucket --apply");
+        assert!(output(root.path(), "check --bucket bucket").contains("bucket format: 4"));
+
+        let broker = ClusteredBroker::start(root.path());
+        let mut kept = orders(0);
+        *kept.last_mut().unwrap() = "20 k: behind the open one".into();
+        assert_eq!(read(&broker, "orders", 0, "read_committed"), kept);
+        assert_eq!(read(&broker, "orders", 1, "read_committed"), orders(1));
+    }
+}
+
+#[test]
+fn segment_without_an_index_is_searched_by_timestamp() {
+    let root = with_bucket("format-2/bucket");
     let broker = ClusteredBroker::start(root.path());
-    assert_fixture_data(broker, "bucket", 12).await;
+    let consumer = consumer(&broker, "nobody", "read_uncommitted");
+    let mut old = TopicPartitionList::new();
+    old.add_partition_offset("old", 0, Offset::Beginning).unwrap();
+    consumer.assign(&old).unwrap();
+    let records = consumer.iter().take(8).map(Result::unwrap);
+    let mut times: Vec<_> = records.map(|it| (it.timestamp().to_millis(), it.offset())).collect();
+    times.dedup_by_key(|(time, _)| *time);
+    assert!(times.len() > 1, "{times:?}");
+    for (time, offset) in times {
+        let found = consumer.offsets_for_timestamp(time.unwrap(), TIMEOUT).unwrap();
+        assert_eq!(found.elements()[0].offset(), Offset::Offset(offset));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn format_2_bucket_is_read_completely() {
-    let root = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(root.path().join("bucket")).expect("created");
-    unpack("format-2/bucket", &root.path().join("bucket"));
+    let root = with_bucket("format-2/bucket");
     assert_fixture_data(ClusteredBroker::start(root.path()), "format-2/bucket", 12).await;
 }
 
@@ -115,9 +180,7 @@ async fn format_4_bucket_is_read_completely() {
 }
 
 async fn assert_wide_bucket(fixture: &str) {
-    let root = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(root.path().join("bucket")).expect("created");
-    unpack(fixture, &root.path().join("bucket"));
+    let root = with_bucket(fixture);
     for prefix in ["bucket/segments/shared", "bucket/snapshots"] {
         assert!(!contents(&root.path().join(prefix)).is_empty(), "{prefix}");
     }
@@ -183,12 +246,15 @@ async fn interrupted_migration_is_completed_at_the_next_start() {
 
 #[test]
 fn migration_is_rejected_for_a_foreign_cluster_or_unclean_shutdown() {
-    let root = with_fixture("bucket", "bucket");
+    let root = with_bucket("format-2/bucket");
     std::fs::rename(with_fixture("data", "stopped").path().join("data"), root.path().join("data"))
         .expect("moved");
-    assert!(error_output(root.path(), SERVE).contains("already contains a cluster"));
+    assert!(
+        error_output(root.path(), &format!("{SERVE} 1")).contains("already contains a cluster")
+    );
     assert!(!root.path().join("data/verdict-moved").exists());
     assert!(
-        error_output(with_fixture("data", "killed").path(), SERVE).contains("not stopped cleanly")
+        error_output(with_fixture("data", "killed").path(), &format!("{SERVE} 1"))
+            .contains("not stopped cleanly")
     );
 }

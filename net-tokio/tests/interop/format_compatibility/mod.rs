@@ -5,7 +5,8 @@
 //! `format-1/make.py` generated them, and also the fixtures of later formats: `format-2` with
 //! release 1a65ad1, `format-3` with the release after it, and `format-4`. `format-3/backups.tgz` holds what
 //! `verdict backup` made of `format-3/killed.tgz` and of `format-2/bucket.tgz`. `format-4/direct-writes.tgz`
-//! is from a killed broker that wrote directly with `fsync`.
+//! is from a killed broker that wrote directly with `fsync`. Each `damaged-bucket.tgz` is the `bucket.tgz` beside it
+//! after a start and a clean shutdown of release 0.4.0, with zeros in place of the value `committed 0`.
 
 mod buckets;
 mod share_groups;

@@ -31,7 +31,7 @@ fn stdout(output: &Output) -> String {
 #[test]
 fn commit_retried_as_a_new_transaction_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let found = rehearse(dir.path(), "broken", &["--runs", "12", "--findings", "1"]);
+    let found = rehearse(dir.path(), "broken", &["--runs", "12", "--violations", "1"]);
     let text = stdout(&found);
     assert_eq!(found.status.code(), Some(129), "{text}");
     assert!(text.contains("was processed twice: "), "{text}");

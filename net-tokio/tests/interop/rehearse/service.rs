@@ -132,7 +132,7 @@ fn correct_service_survives_kills_a_zombie_and_aborted_input() {
 #[test]
 fn offsets_outside_the_transaction_are_found_explained_and_replayed() {
     let project = Project::new("offsets-outside");
-    let result = project.rehearse(&["--findings", "1", "--skip", "zombie"]);
+    let result = project.rehearse(&["--violations", "1", "--skip", "zombie"]);
     result.assert(
         129,
         &[

@@ -54,7 +54,7 @@ impl Broker {
     pub(super) fn start(id: u8, bucket: &Bucket, settings: &[(&str, &str)]) -> Self {
         let (address, id) = (SocketAddr::from(([10, 0, 0, id], 9092)), NodeId::from(id));
         // Each broker has its own URL for the bucket, so that an outage can affect only one.
-        let url = format!("sim://bucket-of-broker-{id}");
+        let url = format!("s3://bucket-of-broker-{id}");
         register_store(&url, Arc::new(bucket.connect(id)));
         let config = config(id, address, &url, settings);
         let (lifecycle, phase) = watch::channel(LifecycleState::Run);

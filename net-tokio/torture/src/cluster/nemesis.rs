@@ -16,31 +16,27 @@ use crate::local_cluster::{BrokerProcess, ProxyMode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Nemesis {
     /// Kill a broker (SIGKILL) and restart it immediately
-    #[value(name = Fault::KillBroker.name(), alias = "crash")]
+    #[value(name = Fault::KillBroker.name())]
     Crash,
     /// Kill a broker and restart it after the others have taken over
-    #[value(alias = "loss")]
     LongCrash,
     /// Pause a broker (SIGSTOP) and resume it after the others have taken over
-    #[value(name = Fault::PauseBroker.name(), alias = "pause")]
+    #[value(name = Fault::PauseBroker.name())]
     Pause,
     /// Pause a broker and resume it around the time its lease expires
-    #[value(alias = "nap")]
     LeasePause,
     /// Stop a broker cleanly (SIGTERM) and restart it immediately
-    #[value(name = Fault::Shutdown.name(), alias = "restart")]
+    #[value(name = Fault::Shutdown.name())]
     Restart,
     /// Start a second process with a broker's node id, which replaces the broker while it is paused
-    #[value(name = Fault::ReplaceBroker.name(), alias = "duplicate-id", alias = "twin")]
+    #[value(name = Fault::ReplaceBroker.name())]
     DuplicateId,
     /// Kill a broker, then kill another one around the time of the takeover
-    #[value(alias = "heir")]
     TakeoverCrash,
     /// Kill all brokers and restart them immediately
-    #[value(alias = "blackout")]
     CrashAll,
     /// Cut inter-broker connections to one broker or to all, for up to 1.5 leases
-    #[value(name = Fault::CutBrokers.name(), alias = "cut-peers", alias = "cut-others")]
+    #[value(name = Fault::CutBrokers.name())]
     CutPeers,
     /// Cut a broker off from the bucket until the others have taken over
     CutBucket,

@@ -74,12 +74,6 @@ impl ListenerProperties {
         true
     }
 
-    /// Returns whether a name is one of the listener properties.
-    #[must_use]
-    pub fn is_listener_property(name: &str) -> bool {
-        Self::default().set(name, "")
-    }
-
     /// Returns whether `listeners` or `advertised.listeners` is set.
     #[must_use]
     pub fn are_set(&self) -> bool {

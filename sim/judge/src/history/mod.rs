@@ -39,9 +39,6 @@ pub use self::read_committed_filter::DeliveredRecord;
 pub use self::read_committed_filter::deliver;
 pub use self::share::ShareEvent;
 pub use self::streams::{RunningTask, StreamsHeartbeat};
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::history::*;
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -38,9 +38,6 @@ mod share;
 mod spurious_errors;
 mod streams;
 mod tally;
-#[deprecated]
-#[doc(hidden)]
-pub use crate::compat::oracles::*;
 #[cfg(test)]
 mod tests;
 mod two_phase;
@@ -63,7 +60,7 @@ use crate::history::{Event, Exemption, History};
 pub struct Violation {
     /// The oracle's number: 5 for O5.
     pub oracle: u8,
-    /// A description of what was observed. From [`explain_history`], an explanation follows on
+    /// A description of what was observed. An explanation follows on
     /// indented lines.
     pub what: String,
 }
@@ -81,8 +78,14 @@ impl Violation {
         self.what.lines().next().unwrap_or_default()
     }
 
+    /// Returns the violation without its explanation.
+    #[must_use]
+    pub fn brief(self) -> Self {
+        Self { what: self.summary().to_owned(), ..self }
+    }
+
     /// Returns a text that two violations share if the same check of the same oracle reported them,
-    /// whichever records, offsets and times they concern. Both must be from [`explain_history`].
+    /// whichever records, offsets and times they concern.
     #[must_use]
     pub fn kind(&self) -> String {
         let line = |label| self.what.lines().find_map(|line| line.strip_prefix(label));
@@ -124,36 +127,17 @@ impl Violations {
     }
 }
 
-/// Checks a history with all oracles and returns the violations, each described in one line.
-#[must_use]
-pub fn check_history(history: &History) -> Vec<Violation> {
-    run_oracles(history, |_, report, _| report.summary.lines().next().unwrap_or("").to_owned())
-        .violations
-}
-
-/// Like [`check_history`], but each description continues with the invariant, the expected and
-/// observed values, the clients and records concerned, and the events that led to the violation.
-#[must_use]
-pub fn explain_history(history: &History) -> Vec<Violation> {
-    assess_history(history).violations
-}
-
 /// The result of checking a history.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Assessment {
-    /// The violations, as [`explain_history`] returns them.
+    /// The violations. Each description has a summary in its first line. It continues with the invariant,
+    /// the expected and observed values, the clients and records concerned, and the events that led to it.
     pub violations: Vec<Violation>,
     /// Set if the history has too little evidence to pass.
     pub incomplete: Option<Incomplete>,
     /// What the history exercised and the oracles checked.
     pub account: Account,
-}
-
-/// Like [`explain_history`], but also returns how much was checked.
-#[must_use]
-pub fn assess_history(history: &History) -> Assessment {
-    run_oracles(history, |invariant, report, index| report.explain(invariant, index))
 }
 
 /// Lists the last writes of a history, or those of one producer id, and the restarts among them. A harness
@@ -181,10 +165,9 @@ pub fn last_writes(history: &History, producer: Option<i64>) -> String {
         .event_lines(&HistoryIndex::of(history))
 }
 
-fn run_oracles(
-    history: &History,
-    describe: fn(Invariant, Report, &HistoryIndex<'_>) -> String,
-) -> Assessment {
+/// Checks a history with all oracles, and returns the violations and how much was checked.
+#[must_use]
+pub fn assess_history(history: &History) -> Assessment {
     let without_losses = history.without_losses();
     let index = HistoryIndex::of(without_losses.as_ref().unwrap_or(history));
     let mut violations = Violations::default();
@@ -217,7 +200,7 @@ fn run_oracles(
     liveness::check(&index, &mut violations);
     let to_violation = |(invariant, report): (Invariant, Report)| Violation {
         oracle: invariant.oracle.number(),
-        what: describe(invariant, report, &index),
+        what: report.explain(invariant, &index),
     };
     Assessment {
         violations: violations.0.into_iter().map(to_violation).collect(),

@@ -90,7 +90,7 @@ impl SingleBroker {
     /// Creates a clustered node on the same host as the previous one.
     pub(super) fn node_in_bucket(config: BrokerConfig) -> Node {
         let config = BrokerConfig { verdict_durability: Durability::Os, ..config };
-        Node::in_bucket_with_locks(config, vec!["the only host".to_owned()])
+        Node::in_bucket(config, vec!["the only host".to_owned()])
     }
 
     /// Creates the process of a standalone or clustered node.

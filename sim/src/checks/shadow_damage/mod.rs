@@ -369,7 +369,7 @@ impl Experiment<'_> {
         let damaged = disk;
         let mut disk = disk.clone();
         let repair = |files: &mut maintenance::PerformFileOp<'_>, apply| {
-            maintenance::repair_at(files, apply, self.wall_ms, &mut |_| {})
+            maintenance::repair(files, apply, self.wall_ms, &mut |_| {})
         };
         let before = read_only(&mut disk, |files| maintenance::check(files, &mut |_| {}))?;
         let mut exemption = None;

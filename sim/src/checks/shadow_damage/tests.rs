@@ -12,13 +12,9 @@ fn used_disk() -> (BrokerConfig, SimDisk) {
     let producer = Producer::new(1, ProducerKind::Idempotent, None, 10_000, ops);
     let clients = vec![Client::new(producer)];
     let plan = WorldPlan { properties: base_properties(), clients, ..WorldPlan::empty() };
-    let mut world = World::of_plan(
-        plan,
-        ChoiceSource::all_default(),
-        Trace::quiet(),
-        ScriptedFaults::default(),
-    )
-    .unwrap();
+    let mut world =
+        World::new(plan, ChoiceSource::all_default(), Trace::quiet(), ScriptedFaults::default())
+            .unwrap();
     world.run();
     (world.brokers[0].config().clone(), world.brokers[0].disk.clone())
 }
@@ -114,7 +110,7 @@ fn recovery_stores_a_journal_write_whose_sync_had_failed() {
         is_down |= matches!(op, FileOp::Write { .. }) && op.path().contains('/');
         if is_down { Err(verdict_core::io::FileError::Io) } else { disk.perform_now(op) }
     };
-    let _ = maintenance::recover_at(&mut perform, 0);
+    let _ = maintenance::recover(&mut perform, 0);
     assert!(is_down);
     disk.crash(&mut ChoiceSource::all_default());
     assert_eq!(disk.bytes(file)[start..start + 36], header);

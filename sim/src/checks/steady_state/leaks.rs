@@ -188,7 +188,7 @@ mod tests {
         let plan = WorldPlan { properties: base_properties(), ..WorldPlan::empty() };
         let choices = ChoiceSource::all_default();
         let mut world =
-            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default()).unwrap();
+            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default()).unwrap();
         world.run();
         world.enter(RunPhase::SteadyState);
         world.stop_clients(|_| false);

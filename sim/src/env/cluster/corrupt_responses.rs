@@ -1,7 +1,7 @@
 //! Corrupts the data of a response from the bucket, while the stored object stays intact.
 
 use bytes::Bytes;
-use verdict_collections::ChunkSet;
+use verdict_collections::{ChunkMap, ChunkSet};
 
 use crate::env::scheduler::Scheduler;
 use crate::faults::Fault;
@@ -28,20 +28,36 @@ pub(crate) fn corrupted(data: &Bytes, draw: u32) -> Bytes {
     bytes.into()
 }
 
-/// The objects for which a response has been corrupt. That happens once for each, because a broker
-/// takes a second bad read for damage.
+/// The fault model lets two of five reads agree.
+const CORRUPT_READS_MAX: usize = 3;
+
+/// The checksums of the corrupt responses for each object. They differ, because a broker takes two equal
+/// reads for the stored bytes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CorruptResponses {
-    keys: ChunkSet<String>,
+    by_key: ChunkMap<String, Vec<u32>>,
+    /// The objects whose next response is corrupt too.
+    continued: ChunkSet<String>,
 }
 
 impl CorruptResponses {
-    /// Corrupts the data of a response if the fault fires.
+    /// Corrupts the data of a response if the fault fires, and then often that of the next one.
     pub(super) fn apply(&mut self, scheduler: &mut Scheduler<'_>, key: &str, data: &mut Bytes) {
-        if !scheduler.fires(Fault::BucketResponseCorrupt) || !self.keys.insert(key.to_owned()) {
+        let is_continued = self.continued.remove(key);
+        if !scheduler.fires(Fault::BucketResponseCorrupt) && !is_continued {
             return;
         }
-        *data = corrupted(data, scheduler.choices.below(Label::CorruptBits, 1 << 24));
+        let earlier = self.by_key.entry(key.to_owned()).or_default();
+        let bytes = corrupted(data, scheduler.choices.below(Label::CorruptBits, 1 << 24));
+        let checksum = crc32c::crc32c(&bytes);
+        if earlier.len() == CORRUPT_READS_MAX || earlier.contains(&checksum) {
+            return;
+        }
+        earlier.push(checksum);
+        *data = bytes;
+        if scheduler.choices.below(Label::CorruptBits, 2) == 1 {
+            self.continued.insert(key.to_owned());
+        }
         if scheduler.trace.wants_lines() {
             let text = format!("a response for {key} is corrupt");
             scheduler.trace.line(scheduler.now_us, "world", &text);

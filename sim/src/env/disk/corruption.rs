@@ -30,12 +30,6 @@ pub(super) enum Corruption {
 }
 
 impl SimDisk {
-    /// Flips a bit in a partition's records, or makes the records of the offsets log unreadable.
-    /// The node must be down.
-    pub fn rot(&mut self, choices: &mut ChoiceSource) -> Option<FilePath> {
-        self.rot_except(None, choices)
-    }
-
     /// Like [`Self::rot`], but does nothing if it picks a file of `topic`.
     pub(crate) fn rot_except(
         &mut self,

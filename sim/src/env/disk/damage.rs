@@ -14,7 +14,7 @@ const CHECKPOINTS: [&str; 2] = ["verdict-checkpoint", "verdict-checkpoint.copy"]
 impl SimDisk {
     /// Deletes, truncates or flips a bit in one derived file (a snapshot or an index, which can be
     /// rebuilt from the log), or deletes all snapshots. The node must be down.
-    pub fn damage_derived(
+    pub(crate) fn damage_derived(
         &mut self,
         deleted: bool,
         choices: &mut ChoiceSource,
@@ -46,7 +46,7 @@ impl SimDisk {
     }
 
     /// Deletes all snapshots that can be rebuilt from the logs. The node must be down.
-    pub fn lose_snapshots(&mut self, deleted: bool) {
+    pub(crate) fn lose_snapshots(&mut self, deleted: bool) {
         self.write_back();
         self.has_damaged_derived_file = true;
         self.durable.files.retain(|path, _| !is_derived_snapshot(path, deleted));
@@ -57,7 +57,7 @@ impl SimDisk {
     /// Rewrites a superseded transaction log record to a future record type, and a superseded
     /// consumer group record to an obsolete one (the group's topics, as Kafka wrote them before
     /// 4.1). The node must be down.
-    pub fn put_records_of_other_versions(&mut self) {
+    pub(crate) fn put_records_of_other_versions(&mut self) {
         self.change_key_type("__transaction_state-", 0, 99);
         self.change_key_type("__consumer_offsets-", 3, 4);
     }
@@ -79,7 +79,7 @@ impl SimDisk {
     /// Deletes the checkpoint file, its copy or both (always both if a log has a gap). The node
     /// must be down. Returns whether the last remaining one was deleted: they may also be deleted
     /// one at a time, without a start in between that would recreate them.
-    pub fn lose_checkpoints(&mut self, choices: &mut ChoiceSource) -> bool {
+    pub(crate) fn lose_checkpoints(&mut self, choices: &mut ChoiceSource) -> bool {
         self.write_back();
         let names = CHECKPOINTS.map(FilePath::from);
         let picked = choices.below(Label::Damage, 4);

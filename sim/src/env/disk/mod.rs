@@ -41,7 +41,7 @@ use crate::trace::{hash_bytes, mix};
 
 /// A fault that a scenario injects into a specific operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskFault {
+pub(crate) enum DiskFault {
     /// The operation fails with an I/O error.
     Io,
     /// The operation fails because the disk is full.
@@ -59,7 +59,7 @@ struct QueuedFileOp {
 
 /// A simulated disk with a page cache.
 #[derive(Clone, Debug, Default)]
-pub struct SimDisk {
+pub(crate) struct SimDisk {
     inodes: ChunkMap<u32, FileContents>,
     next_inode: u32,
     cached: DirEntries,
@@ -92,13 +92,13 @@ pub struct SimDisk {
 
 /// Returns the name of an operation in scenarios and traces.
 #[must_use]
-pub fn op_name(op: &FileOp) -> &'static str {
+pub(crate) fn op_name(op: &FileOp) -> &'static str {
     op.name()
 }
 
 /// Returns the path of an operation, or "" if it has several.
 #[must_use]
-pub fn op_path(op: &FileOp) -> &str {
+pub(crate) fn op_path(op: &FileOp) -> &str {
     op.path()
 }
 
@@ -112,7 +112,7 @@ const fn queue_index(lane: IoQueue) -> usize {
 
 impl SimDisk {
     /// Queues an operation and returns its I/O queue and completion time.
-    pub fn submit(
+    pub(crate) fn submit(
         &mut self,
         now_us: u64,
         ticket: Ticket,
@@ -151,7 +151,7 @@ impl SimDisk {
     }
 
     /// Performs the first operation in an I/O queue.
-    pub fn complete(
+    pub(crate) fn complete(
         &mut self,
         now_us: u64,
         lane: IoQueue,
@@ -191,23 +191,23 @@ impl SimDisk {
     }
 
     /// Makes the disk acknowledge synced writes without syncing them, from now on.
-    pub fn lie(&mut self) {
+    pub(crate) fn lie(&mut self) {
         self.ignores_sync = true;
     }
 
     /// Makes one operation fail.
-    pub fn pin(&mut self, ticket: Ticket, fault: DiskFault) {
+    pub(crate) fn pin(&mut self, ticket: Ticket, fault: DiskFault) {
         self.pinned = Some((ticket, fault));
     }
 
     /// Makes the disk full until the given time.
-    pub fn fill_until(&mut self, until_us: u64) {
+    pub(crate) fn fill_until(&mut self, until_us: u64) {
         self.full_until_us = until_us;
     }
 
     /// Simulates a power loss. Queued operations are dropped, and `choices` decides what happens to
     /// unsynced data. The first operation in each queue may have been in progress.
-    pub fn crash(&mut self, choices: &mut ChoiceSource) {
+    pub(crate) fn crash(&mut self, choices: &mut ChoiceSource) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
                 if self.cached.files.contains_key(&path)
@@ -258,7 +258,7 @@ impl SimDisk {
     /// Simulates a process kill without a power loss. All written data remains, but is no more
     /// durable than before. The first operation in each queue was in progress and may be partially
     /// applied.
-    pub fn kill(&mut self, choices: &mut ChoiceSource) {
+    pub(crate) fn kill(&mut self, choices: &mut ChoiceSource) {
         for op in self.interrupt() {
             if let FileOp::Write { path, position, data, .. } = op {
                 let quarters = choices.below(Label::PartialWrite, 5) as usize;
@@ -291,7 +291,7 @@ impl SimDisk {
     }
 
     /// Simulates the kernel's periodic writeback, which makes all written data durable.
-    pub fn write_back(&mut self) {
+    pub(crate) fn write_back(&mut self) {
         if !self.changes.is_empty() {
             self.changes.clear();
             self.durable = self.cached.clone();
@@ -302,13 +302,13 @@ impl SimDisk {
 
     /// Returns whether a sync has failed. Its data is still in the cache, but no later sync writes
     /// it.
-    pub const fn has_failed_sync(&self) -> bool {
+    pub(crate) const fn has_failed_sync(&self) -> bool {
         self.sync_failed
     }
 
     /// Returns whether the last crash left a gap in a log of the workload topic. Only the
     /// checkpoint or the journal can distinguish it from a gap left by compaction.
-    pub const fn has_hole(&self) -> bool {
+    pub(crate) const fn has_hole(&self) -> bool {
         self.has_hole
     }
 
@@ -332,14 +332,14 @@ impl SimDisk {
     }
 
     /// Returns the durable contents of every durable file, for oracles that inspect the disk image.
-    pub fn durable_files(&self) -> impl Iterator<Item = (&FilePath, &[u8])> {
+    pub(crate) fn durable_files(&self) -> impl Iterator<Item = (&FilePath, &[u8])> {
         self.durable.files.iter().filter_map(|(path, inode)| {
             Some((path, self.inodes.get(&inode.0).map(FileContents::durable)?))
         })
     }
 
     /// Returns the bytes that a read would return now, or `None` if the file does not exist.
-    pub fn as_read(&self, path: &FilePath, position: u64, length: u64) -> Option<&[u8]> {
+    pub(crate) fn as_read(&self, path: &FilePath, position: u64, length: u64) -> Option<&[u8]> {
         let contents = self.inodes.get(&self.cached.files.get(path)?.0)?;
         let number = |number| usize::try_from(number).unwrap_or(usize::MAX);
         Some(contents.read(number(position), number(length)))

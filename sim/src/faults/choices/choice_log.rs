@@ -68,7 +68,7 @@ impl ChoiceLog {
     }
 
     /// Returns the streams with their choices.
-    pub(crate) fn streams(&self) -> impl Iterator<Item = (ChoiceStream, &Vec<Choice>)> {
+    pub fn streams(&self) -> impl Iterator<Item = (ChoiceStream, &Vec<Choice>)> {
         self.streams.iter().map(|(&stream, choices)| (stream, choices))
     }
 
@@ -79,7 +79,7 @@ impl ChoiceLog {
     }
 
     /// Sets the choices of one stream.
-    pub(crate) fn set_stream(&mut self, stream: ChoiceStream, choices: Vec<Choice>) {
+    pub fn set_stream(&mut self, stream: ChoiceStream, choices: Vec<Choice>) {
         self.streams.insert(stream, choices);
     }
 
@@ -111,7 +111,7 @@ impl ChoiceLog {
 
     /// Returns the text of each stream, without trailing default choices.
     #[must_use]
-    pub fn to_texts(&self) -> BTreeMap<String, String> {
+    pub(crate) fn to_texts(&self) -> BTreeMap<String, String> {
         let name = |(label, owner): ChoiceStream| match owner {
             0 => label.name().to_owned(),
             owner => format!("{}@{owner}", label.name()),
@@ -125,7 +125,7 @@ impl ChoiceLog {
     /// # Errors
     ///
     /// Returns an error if a stream name or a word is invalid.
-    pub fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, ChoiceLogError> {
+    pub(crate) fn from_texts(texts: &BTreeMap<String, String>) -> Result<Self, ChoiceLogError> {
         let mut log = Self::default();
         for (name, text) in texts {
             let error = || ChoiceLogError(name.clone());

@@ -10,15 +10,15 @@ pub(crate) mod owners;
 mod source;
 mod timed_faults;
 
-pub(crate) use verdict_faults::Label;
+pub use verdict_faults::Label;
 
 pub(crate) use self::choice_log::DrawPoints;
 pub use self::choice_log::{ChoiceLog, ChoiceLogError};
-pub(crate) use self::source::{BranchPoint, ChoiceStream};
-pub use self::source::{Choice, ChoiceSource, OwnerChoices};
+pub(crate) use self::source::BranchPoint;
+pub use self::source::{Choice, ChoiceSource, ChoiceStream, OwnerChoices};
 pub(crate) use self::timed_faults::{DrawPoint, Situation, TimedFault};
 
-/// A source of decisions. Each implementation of the released trait is one.
+/// A source of decisions.
 pub trait Choices {
     /// Returns a number below `n`, or 0 if `n` is 0 or 1.
     fn below(&mut self, label: Label, n: u32) -> u32;
@@ -27,7 +27,10 @@ pub trait Choices {
     fn chance(&mut self, label: Label, rate: u32) -> bool;
 
     /// Returns a number from `low` to `high` inclusive. `low` is the default.
-    fn between(&mut self, label: Label, low: u64, high: u64) -> u64;
+    fn between(&mut self, label: Label, low: u64, high: u64) -> u64 {
+        let options = u32::try_from(high.saturating_sub(low)).unwrap_or(u32::MAX - 1) + 1;
+        low + u64::from(self.below(label, options))
+    }
 
     /// Returns one of the options, each of which follows its weight. The first is the default.
     fn weighted<T: Copy>(&mut self, label: Label, options: &[(u32, T)]) -> T {

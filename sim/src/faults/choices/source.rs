@@ -29,7 +29,7 @@ pub struct Choice {
 }
 
 /// The key of a choice stream: a label and its owner.
-pub(crate) type ChoiceStream = (Label, u16);
+pub type ChoiceStream = (Label, u16);
 
 #[derive(Clone, Debug)]
 enum ChoiceEngine {
@@ -90,7 +90,7 @@ impl ChoiceSource {
 
     /// Creates a source that always returns 0, which gives a world without faults.
     #[must_use]
-    pub fn all_default() -> Self {
+    pub(crate) fn all_default() -> Self {
         Self::of_engine(ChoiceEngine::AllDefault)
     }
 
@@ -144,7 +144,7 @@ impl ChoiceSource {
     }
 
     /// Stops recording and returns the choices recorded so far.
-    pub fn take_recording(&mut self) -> Option<ChoiceLog> {
+    pub(crate) fn take_recording(&mut self) -> Option<ChoiceLog> {
         self.recording.take()
     }
 
@@ -177,14 +177,6 @@ impl ChoiceSource {
     /// Uses `picked` instead of drawing, and records it in the world's stream.
     pub(crate) fn force(&mut self, label: Label, n: u32, picked: u32) -> u32 {
         self.record_pick((label, 0), n, picked)
-    }
-
-    /// Replays a choice of the world that seeds leave at its default.
-    pub(crate) fn only_recorded(&mut self, label: Label, n: u32) -> u32 {
-        match self.engine {
-            ChoiceEngine::Seeded(_) => self.force(label, n, 0),
-            _ => self.below(label, n),
-        }
     }
 
     fn record_pick(&mut self, stream: ChoiceStream, n: u32, picked: u32) -> u32 {
@@ -232,6 +224,27 @@ impl ChoiceSource {
 pub struct OwnerChoices<'s> {
     pub(crate) source: &'s mut ChoiceSource,
     pub(crate) owner: u16,
+}
+
+impl Choices for OwnerChoices<'_> {
+    fn below(&mut self, label: Label, n: u32) -> u32 {
+        self.source.pick((label, self.owner), n)
+    }
+
+    fn chance(&mut self, label: Label, rate: u32) -> bool {
+        self.source.fires((label, self.owner), rate)
+    }
+}
+
+/// A source itself draws from the streams of the world.
+impl Choices for ChoiceSource {
+    fn below(&mut self, label: Label, n: u32) -> u32 {
+        self.of(0).below(label, n)
+    }
+
+    fn chance(&mut self, label: Label, rate: u32) -> bool {
+        self.of(0).chance(label, rate)
+    }
 }
 
 #[cfg(test)]

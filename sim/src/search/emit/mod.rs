@@ -90,7 +90,7 @@ impl DescribedRun {
             choices.record();
             let plan =
                 WorldPlan::draw(&mut choices, WorldOverrides::default()).without(&recorded.cuts);
-            World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())
+            World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())
         };
         let mut described = None;
         drive_world(make, |world| {

@@ -19,7 +19,7 @@ use self::schedule::{DeviationKind, ScheduleDeviation};
 use crate::faults::choices::ChoiceSource;
 use crate::faults::scripted::ScriptedFaults;
 use crate::faults::{Fault, FaultProfile};
-use crate::oracles::explain_history;
+use crate::oracles::assess_history;
 use crate::trace::Trace;
 use crate::workloads::{Client, ClientOp, Producer, ProducerKind};
 use crate::world::run::{RunFailure, RunResult, drive_world, panic_message};
@@ -99,7 +99,7 @@ fn world(ids: TxnIdSharing, lying_disk: bool, trace: Trace) -> Result<World, Str
         lying_disk,
         ..WorldPlan::empty()
     };
-    World::of_plan(plan, ChoiceSource::all_default(), trace, ScriptedFaults::default())
+    World::new(plan, ChoiceSource::all_default(), trace, ScriptedFaults::default())
 }
 
 /// Tries every schedule within a bound, until the callback returns `false`.
@@ -171,7 +171,7 @@ impl ExhaustiveSearch {
         {
             self.covered.runs += 1;
             search_state.world.finish();
-            let found = explain_history(&search_state.world.outcome().history);
+            let found = assess_history(&search_state.world.outcome().history).violations;
             return (!found.is_empty())
                 .then_some((search_state.schedule, RunFailure::Violations(found)));
         }

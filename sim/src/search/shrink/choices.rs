@@ -7,7 +7,7 @@ use crate::faults::choices::{Choice, ChoiceStream, DrawPoint, Label};
 use crate::scenario::recorded_run::RecordedRun;
 
 /// The labels that determine the number of brokers and partitions, and the broker's timeouts.
-const CLUSTER_LABELS: [Label; 3] = [Label::Bucket, Label::Brokers, Label::Size];
+const CLUSTER_LABELS: [Label; 2] = [Label::Bucket, Label::Size];
 
 /// The number of non-default choices in a stream above which they are not changed one by one.
 const MAX_SINGLE_CHOICES: usize = 32;

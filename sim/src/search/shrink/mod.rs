@@ -207,7 +207,7 @@ impl Shrinker<'_> {
             }
             source.record();
             let plan = WorldPlan::draw(&mut source, WorldOverrides::default()).without(&cuts);
-            World::of_plan(plan, source, Trace::quiet(), ScriptedFaults::default())
+            World::new(plan, source, Trace::quiet(), ScriptedFaults::default())
         });
         if !(self.reproduces)(&run) {
             return false;

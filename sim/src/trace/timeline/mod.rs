@@ -48,7 +48,7 @@ pub(crate) struct ApiResponse<'a> {
 
 /// Builds the timeline of a run.
 #[derive(Clone, Debug, Default)]
-pub struct TimelineBuilder {
+pub(crate) struct TimelineBuilder {
     timeline: Timeline,
     clients: Vec<LaneId>,
     brokers: Vec<LaneId>,
@@ -325,7 +325,7 @@ impl TimelineBuilder {
 
     /// Returns the finished timeline.
     #[must_use]
-    pub fn end(mut self) -> Timeline {
+    pub(crate) fn end(mut self) -> Timeline {
         self.bucket.fold(&mut self.timeline);
         self.timeline
     }

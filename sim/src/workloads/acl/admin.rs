@@ -30,7 +30,7 @@ enum AclFollowUp {
 
 /// The client that changes the ACLs.
 #[derive(Clone, Debug)]
-pub struct AclAdmin {
+pub(crate) struct AclAdmin {
     client: ClientId,
     session: ClientSession<AclChange>,
     next_us: u64,
@@ -44,7 +44,7 @@ impl AclAdmin {
 
     /// Creates an ACL admin client.
     #[must_use]
-    pub fn new(client: ClientId) -> Self {
+    pub(crate) fn new(client: ClientId) -> Self {
         Self { client, session: ClientSession::new(client, 1), next_us: 0, done: false }
     }
 

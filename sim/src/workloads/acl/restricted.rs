@@ -34,7 +34,7 @@ enum RestrictedCall {
 
 /// A client that is subject to ACLs.
 #[derive(Clone, Debug)]
-pub struct RestrictedClient {
+pub(crate) struct RestrictedClient {
     client: ClientId,
     session: ClientSession<RestrictedCall>,
     /// The next fetch offset of each partition.
@@ -50,7 +50,7 @@ impl RestrictedClient {
 
     /// Creates a client for a topic with `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, parts: PartitionNumber) -> Self {
+    pub(crate) fn new(client: ClientId, parts: PartitionNumber) -> Self {
         let (session, positions) = (ClientSession::new(client, 1), vec![0; usize::from(parts)]);
         Self { client, session, positions, next_us: 0, done: false }
     }

@@ -16,7 +16,7 @@ use crate::requests::{self, ProducerIdAndEpoch};
 
 /// The kind of producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ProducerKind {
+pub(crate) enum ProducerKind {
     /// No transactions; up to five batches in flight.
     Idempotent,
     /// AddPartitionsToTxn before the data, EndTxn v4.

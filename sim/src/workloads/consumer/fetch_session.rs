@@ -50,7 +50,7 @@ struct SessionPartition {
 
 /// A consumer that uses an incremental fetch session.
 #[derive(Clone, Debug)]
-pub struct FetchSessionConsumer {
+pub(crate) struct FetchSessionConsumer {
     client: ClientId,
     pub(crate) committed: bool,
     session: ClientSession<SessionConsumerCall>,
@@ -78,7 +78,12 @@ impl FetchSessionConsumer {
 
     /// Creates a consumer of `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
+    pub(crate) fn new(
+        client: ClientId,
+        committed: bool,
+        parts: PartitionNumber,
+        pace_ms: u64,
+    ) -> Self {
         Self {
             client,
             committed,
@@ -96,12 +101,12 @@ impl FetchSessionConsumer {
     }
 
     /// Suspends the consumer while the auditor reads.
-    pub fn hold(&mut self) {
+    pub(crate) fn hold(&mut self) {
         self.suspended = true;
     }
 
     /// Resumes the consumer, which must now reach the given end offsets.
-    pub fn catch_up(&mut self, env: &mut Env, ends: &[i64]) {
+    pub(crate) fn catch_up(&mut self, env: &mut Env, ends: &[i64]) {
         self.suspended = false;
         self.ends = Some(ends.to_vec());
         self.pace_ms = 1;
@@ -165,12 +170,12 @@ impl FetchSessionConsumer {
     /// abort. The older records are often in files, so the other partitions change during the read.
     fn maybe_seek(&mut self, env: &mut Env) {
         let choices = &mut env.choices.of(self.client);
-        if self.ends.is_some() || choices.below(Label::Later, 6) < 5 {
+        if self.ends.is_some() || choices.below(Label::RestartConfig, 6) < 5 {
             return;
         }
-        let part = choices.below(Label::Later, self.partitions.len() as u32);
+        let part = choices.below(Label::RestartConfig, self.partitions.len() as u32);
         let partition = &mut self.partitions[part as usize];
-        partition.next = choices.below(Label::Later, partition.next as u32 + 1).into();
+        partition.next = choices.below(Label::RestartConfig, partition.next as u32 + 1).into();
         partition.epoch = None;
     }
 

@@ -27,7 +27,7 @@ enum ReaderCall {
 
 /// A consumer that fetches one partition per request, or sometimes all.
 #[derive(Clone, Debug)]
-pub struct SimpleConsumer {
+pub(crate) struct SimpleConsumer {
     client: ClientId,
     pub(crate) committed: bool,
     session: ClientSession<ReaderCall>,
@@ -55,7 +55,12 @@ impl SimpleConsumer {
 
     /// Creates a reader of `parts` partitions.
     #[must_use]
-    pub fn new(client: ClientId, committed: bool, parts: PartitionNumber, pace_ms: u64) -> Self {
+    pub(crate) fn new(
+        client: ClientId,
+        committed: bool,
+        parts: PartitionNumber,
+        pace_ms: u64,
+    ) -> Self {
         Self {
             client,
             committed,

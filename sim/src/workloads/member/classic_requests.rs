@@ -22,7 +22,7 @@ pub(super) struct MemberIdentity {
 
 /// A member's session and rebalance timeouts, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberTimeouts {
+pub(crate) struct MemberTimeouts {
     /// `session.timeout.ms`.
     pub session_ms: i32,
     /// `max.poll.interval.ms`, which is the rebalance timeout.

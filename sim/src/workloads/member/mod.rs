@@ -29,10 +29,10 @@ use verdict_core::types::TopicId;
 use verdict_core::wire::Response;
 
 use self::classic_requests::MemberIdentity;
-pub use self::classic_requests::MemberTimeouts;
+pub(crate) use self::classic_requests::MemberTimeouts;
 use self::consumer::ConsumerProtocolState;
 use self::membership::GroupCall;
-pub use self::script::MemberScript;
+pub(crate) use self::script::MemberScript;
 use self::service::Service;
 use self::transform::{TransformCall, TransformTxn};
 use super::client::connections::ClientSession;
@@ -47,7 +47,7 @@ use crate::workloads::{Role, Workload};
 
 /// The configuration of a simulated group member.
 #[derive(Clone, Debug)]
-pub struct MemberPlan {
+pub(crate) struct MemberPlan {
     /// The group's number.
     pub group: u16,
     /// The number of input partitions, starting at partition 0.
@@ -96,7 +96,7 @@ enum JoinStage {
 
 /// A simulated group member.
 #[derive(Clone, Debug)]
-pub struct Member {
+pub(crate) struct Member {
     client: ClientId,
     pub(crate) plan: MemberPlan,
     coordinator: ClientSession<GroupCall>,
@@ -150,7 +150,7 @@ const MAX_RESTARTS: u32 = 8;
 impl Member {
     /// Creates a member from a plan.
     #[must_use]
-    pub fn new(client: ClientId, plan: MemberPlan) -> Self {
+    pub(crate) fn new(client: ClientId, plan: MemberPlan) -> Self {
         let membership = MemberIdentity {
             group: format!("g{}", plan.group),
             member: String::new(),
@@ -195,7 +195,7 @@ impl Member {
 
     /// Returns whether this member keeps running after fault injection ends.
     #[must_use]
-    pub const fn survives(&self) -> bool {
+    pub(crate) const fn survives(&self) -> bool {
         self.plan.survives
     }
 
@@ -205,7 +205,7 @@ impl Member {
     }
 
     /// Starts the liveness check, in which the member must process all remaining input.
-    pub fn start_liveness_check(&mut self, env: &mut Env) {
+    pub(crate) fn start_liveness_check(&mut self, env: &mut Env) {
         self.checking_liveness = true;
         self.drained.clear();
         env.wake(self.client, env.now_us);

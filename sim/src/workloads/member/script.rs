@@ -23,7 +23,7 @@ struct ActiveInterval {
 
 /// The intervals during which a member runs, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberScript(Vec<ActiveInterval>);
+pub(crate) struct MemberScript(Vec<ActiveInterval>);
 
 impl MemberScript {
     /// Parses lines such as `from 500`, `leave 3000` and `crash 3000`, with times in milliseconds.
@@ -32,7 +32,7 @@ impl MemberScript {
     /// # Errors
     ///
     /// Fails if a line has another form, stops a member that is not running, or starts one that is.
-    pub fn parse(lines: &[String]) -> Result<Self, OpError> {
+    pub(crate) fn parse(lines: &[String]) -> Result<Self, OpError> {
         let mut intervals: Vec<ActiveInterval> = Vec::new();
         for line in lines {
             let error = || OpError(line.clone());

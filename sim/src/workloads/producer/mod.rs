@@ -84,7 +84,7 @@ struct OpenTransaction {
 
 /// A simulated producer.
 #[derive(Clone, Debug)]
-pub struct Producer {
+pub(crate) struct Producer {
     client: ClientId,
     kind: ProducerKind,
 
@@ -162,7 +162,7 @@ impl Producer {
 
     /// Creates a producer that runs the given operations.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         client: ClientId,
         kind: ProducerKind,
         id: Option<(String, u32)>,
@@ -205,12 +205,12 @@ impl Producer {
     }
 
     /// Returns the remaining operations.
-    pub fn ops(&self) -> impl ExactSizeIterator<Item = &ClientOp> {
+    pub(crate) fn ops(&self) -> impl ExactSizeIterator<Item = &ClientOp> {
         self.ops.iter()
     }
 
     /// Removes the operations at the given indexes.
-    pub fn leave_out(&mut self, indexes: &BTreeSet<u32>) {
+    pub(crate) fn leave_out(&mut self, indexes: &BTreeSet<u32>) {
         let mut at = 0;
         self.ops.retain(|_| {
             at += 1;
@@ -221,35 +221,35 @@ impl Producer {
     /// Lets all requests arrive after their connection has closed, including those that the
     /// protocol does not protect against late delivery.
     #[must_use]
-    pub fn with_late_arrivals(mut self) -> Self {
+    pub(crate) fn with_late_arrivals(mut self) -> Self {
         self.session = self.session.with_late_arrivals();
         self
     }
 
     /// Sets the retry backoff (`retry.backoff.ms`), in microseconds.
     #[must_use]
-    pub fn with_back_off(mut self, us: u64) -> Self {
+    pub(crate) fn with_back_off(mut self, us: u64) -> Self {
         self.session = self.session.with_back_off(us);
         self
     }
 
     /// Sets whether a classic producer uses Produce v9.
     #[must_use]
-    pub fn with_old_produce(mut self, old: bool) -> Self {
+    pub(crate) fn with_old_produce(mut self, old: bool) -> Self {
         self.uses_old_produce = old && self.kind == ProducerKind::Classic;
         self
     }
 
     /// Sets the delivery timeout, in microseconds.
     #[must_use]
-    pub fn with_delivery_timeout(mut self, us: u64) -> Self {
+    pub(crate) fn with_delivery_timeout(mut self, us: u64) -> Self {
         self.delivery_us = us;
         self
     }
 
     /// Sets the `timeout_ms` field of Produce requests.
     #[must_use]
-    pub fn with_produce_timeout(mut self, ms: i32) -> Self {
+    pub(crate) fn with_produce_timeout(mut self, ms: i32) -> Self {
         self.produce_timeout_ms = ms;
         self
     }
@@ -257,21 +257,21 @@ impl Producer {
     /// Sets whether the cluster lacks the producer's transaction version, which exempts the
     /// producer from the liveness check.
     #[must_use]
-    pub fn with_unsupported_version(mut self, misfit: bool) -> Self {
+    pub(crate) fn with_unsupported_version(mut self, misfit: bool) -> Self {
         self.unsupported_version = misfit;
         self
     }
 
     /// Sets a partition that no other client writes to.
     #[must_use]
-    pub fn with_own_partition(mut self, own: Option<PartitionNumber>) -> Self {
+    pub(crate) fn with_own_partition(mut self, own: Option<PartitionNumber>) -> Self {
         self.own_partition = own;
         self
     }
 
     /// Sets whether sequence numbers start near the maximum from the second producer ID on.
     #[must_use]
-    pub fn with_high_sequences(mut self, high: bool) -> Self {
+    pub(crate) fn with_high_sequences(mut self, high: bool) -> Self {
         self.high_sequences = high;
         self
     }
@@ -295,7 +295,7 @@ impl Producer {
 
     /// Starts the liveness check, in which one more write must succeed. Producers are checked one
     /// at a time, because two with the same transactional ID would fence each other.
-    pub fn start_liveness_check(&mut self, env: &mut Env) {
+    pub(crate) fn start_liveness_check(&mut self, env: &mut Env) {
         if env.exempts(Exemption::UnsupportedVersion, self.unsupported_version) {
             return env.wake(self.client, env.now_us);
         }

@@ -9,7 +9,7 @@ use crate::workloads::{ClientOp, ProducerKind};
 /// The reason why a producer cannot execute an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum InvalidOpReason {
+pub(crate) enum InvalidOpReason {
     /// An idempotent producer has a transactional operation.
     #[error("the operation requires a transactional producer (kind \"classic\" or \"v2\")")]
     NotTransactional,
@@ -51,7 +51,7 @@ pub enum InvalidOpReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("operation {}: {reason}", index + 1)]
 #[non_exhaustive]
-pub struct InvalidOp {
+pub(crate) struct InvalidOp {
     /// The zero-based index of the operation.
     pub index: usize,
     /// The reason.
@@ -64,7 +64,7 @@ pub struct InvalidOp {
 /// # Errors
 ///
 /// Returns the first operation that the producer cannot execute.
-pub fn check_ops(kind: ProducerKind, ops: &[ClientOp]) -> Result<(), InvalidOp> {
+pub(crate) fn check_ops(kind: ProducerKind, ops: &[ClientOp]) -> Result<(), InvalidOp> {
     let mut state = PlannedState::default();
     let mut forged = Ok(());
     for (index, op) in ops.iter().enumerate() {

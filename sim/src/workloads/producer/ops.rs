@@ -8,7 +8,7 @@ pub(super) const MAX_BATCH_RECORDS: u32 = 10_000;
 
 /// One operation of a producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClientOp {
+pub(crate) enum ClientOp {
     /// Sends InitProducerId as a new process would, which fences other producers with the same
     /// transactional ID.
     Init,
@@ -125,7 +125,7 @@ impl core::error::Error for OpError {}
 /// # Errors
 ///
 /// Fails if the text is not a valid operation.
-pub fn parse_op(text: &str) -> Result<ClientOp, OpError> {
+pub(crate) fn parse_op(text: &str) -> Result<ClientOp, OpError> {
     let error = || OpError(text.to_owned());
     let words: Vec<&str> = text.split_whitespace().collect();
     let number = |word: &str, prefix: &str| -> Result<u16, OpError> {

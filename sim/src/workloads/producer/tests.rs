@@ -35,7 +35,7 @@ fn plan(mut clients: Vec<Client>) -> WorldPlan {
 }
 
 fn failure_of(plan: WorldPlan, choices: ChoiceSource) -> Option<RunFailure> {
-    run_world(|| World::of_plan(plan, choices, Trace::quiet(), ScriptedFaults::default())).failure
+    run_world(|| World::new(plan, choices, Trace::quiet(), ScriptedFaults::default())).failure
 }
 
 #[track_caller]
@@ -112,7 +112,8 @@ fn random_operations_do_not_blame_a_correct_broker() {
         }
         if seed % 5 == 4 {
             let bucket = seed % 10 == 9;
-            plan.brokers = BrokerPlan { count: 2, asked: true, bucket, ..BrokerPlan::default() };
+            plan.brokers =
+                BrokerPlan { count: 2, discovers_leaders: true, bucket, ..BrokerPlan::default() };
         }
         if let Some(failure) = failure_of(plan, choices) {
             panic!("seed {seed} with {lists:?}: {failure}");
@@ -158,5 +159,21 @@ fn generated_operations_are_valid() {
     for seed in 0..300 {
         let plan = WorldPlan::draw(&mut ChoiceSource::seeded(seed), WorldOverrides::default());
         assert_eq!(plan.invalid_op(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn rejected_producer_is_excused_only_if_its_version_is_declared_unsupported() {
+    for is_declared in [true, false] {
+        let run = run_world(|| {
+            let producer =
+                Producer::new(1, ProducerKind::V2, Some(("id".into(), 1)), 10_000, Vec::new());
+            let clients = vec![Client::new(producer.with_unsupported_version(is_declared))];
+            let mut plan =
+                WorldPlan { properties: base_properties(), clients, ..WorldPlan::empty() };
+            plan.properties.push(("verdict.feature.transaction.version".into(), "1".into()));
+            World::new(plan, ChoiceSource::all_default(), Trace::quiet(), ScriptedFaults::default())
+        });
+        assert_eq!(run.failure.is_none(), is_declared, "{:?}", run.failure);
     }
 }

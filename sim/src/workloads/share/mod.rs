@@ -63,7 +63,7 @@ type NextCall = (ShareCall, i16, Request);
 
 /// A member of a share group.
 #[derive(Clone, Debug)]
-pub struct ShareConsumer {
+pub(crate) struct ShareConsumer {
     client: ClientId,
     group: &'static str,
     /// Whether the simulator's model follows the group, which includes its dead letters.

@@ -305,7 +305,7 @@ impl Broker {
             self.config.entropy ^= (self.index as u128) << 96;
             env.maybe_delay_name(self.index);
         }
-        let config = self.incarnation_config();
+        let mut config = self.incarnation_config();
         (self.bucket_queue, self.bucket_timer_us) = (BucketQueue::new(&config), None);
         if let Some(cluster) = env.cluster.as_mut()
             && self.role == BrokerMode::InBucket
@@ -316,20 +316,19 @@ impl Broker {
         self.uses_direct_io = self.syncs
             && self.role != BrokerMode::InBucket
             && env.choices.below(Label::DirectIo, 2) == 1;
-        let mut node = match self.role {
-            BrokerMode::Standalone => Node::new(config),
-            BrokerMode::Clustered => Node::member(config),
-            BrokerMode::InBucket => Node::in_bucket_with_locks(config, self.locks()),
-        };
         // With the real sizes, every sweep of a world would end in its first step.
         if let Some(items) =
             core::num::NonZeroUsize::new(env.choices.below(Label::Limits, 3) as usize)
         {
-            node.set_step_items(items);
-            node.set_index_limit(items.get() as u64);
+            config.limits.step_items = items;
+            config.limits.index_bytes = items.get() as u64;
         }
-        node.set_state_limit(StateKind::TransactionalIds, self.id_bytes_max);
-        self.node = Some(node);
+        config.limits.set_state_bytes(StateKind::TransactionalIds, self.id_bytes_max);
+        self.node = Some(match self.role {
+            BrokerMode::Standalone => Node::new(config),
+            BrokerMode::Clustered => Node::member(config),
+            BrokerMode::InBucket => Node::in_bucket(config, self.locks()),
+        });
         self.next_accepted = Some(env.network.next_conn());
         self.schedule_repeat_crash(env);
         self.trace_heading(env, StepKind::Note, || "starts".to_owned());
@@ -339,9 +338,16 @@ impl Broker {
     /// Returns the configuration of the current incarnation.
     pub(crate) fn incarnation_config(&self) -> BrokerConfig {
         // The world decides these, so that it also covers the library and a test broker.
-        let BrokerConfig { shares_txn_syncs, holds_txn_requests, .. } = self.config;
-        let served = self.config.clone().with_server_behavior();
-        let mut config = BrokerConfig { shares_txn_syncs, holds_txn_requests, ..served };
+        let BrokerConfig {
+            shares_txn_syncs, holds_txn_requests, verdict_protections_enable, ..
+        } = self.config;
+        let served = self.config.clone().with_server_defaults();
+        let mut config = BrokerConfig {
+            shares_txn_syncs,
+            holds_txn_requests,
+            verdict_protections_enable,
+            ..served
+        };
         for (key, value) in
             self.restart_overrides.iter().filter(|_| self.incarnation.is_multiple_of(2))
         {

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use verdict_core::config::{BrokerConfig, Durability};
 
-use super::properties::{BUCKET_FORMAT, HELD_REQUESTS, PROTECTIONS, SHARED_SYNCS};
+use super::properties::{HELD_REQUESTS, PROTECTIONS, SHARED_SYNCS};
 use super::{WorldPlan, broker_config};
 
 /// The behaviour of the simulated brokers.
@@ -81,10 +81,6 @@ impl WorldPlan {
                 has_bucket && config.verdict_durability != BrokerConfig::CACHE_DURABILITY,
                 "an unsynced cache",
             ),
-            (
-                has_bucket && config.verdict_bucket_format.is_some_and(|it| it < BUCKET_FORMAT),
-                "the newest bucket format",
-            ),
         ];
         differences.into_iter().filter(|row| row.0).map(|row| row.1).collect()
     }
@@ -121,14 +117,6 @@ mod tests {
     }
 
     #[test]
-    fn newest_bucket_format_is_the_highest_that_the_core_accepts() {
-        let accepts = |format: i16| {
-            broker_config(&[("verdict.bucket.format".to_owned(), format.to_string())]).is_ok()
-        };
-        assert!(accepts(BUCKET_FORMAT) && !accepts(BUCKET_FORMAT + 1));
-    }
-
-    #[test]
     fn at_least_half_of_the_worlds_have_the_behaviour_of_the_server() {
         for bucket in [None, Some(true)] {
             let is_server = |seed: &u64| {
@@ -136,7 +124,7 @@ mod tests {
                 let given = WorldOverrides { bucket, ..WorldOverrides::default() };
                 let plan = WorldPlan::draw(&mut choices, given);
                 let trace = crate::trace::Trace::quiet();
-                let world = World::of_plan(plan.clone(), choices, trace, Default::default());
+                let world = World::new(plan.clone(), choices, trace, Default::default());
                 let features = world.unwrap().choose_driver_features();
                 plan.missing_server_behavior(features.pipelines_requests).is_empty()
             };

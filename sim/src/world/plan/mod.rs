@@ -36,9 +36,9 @@ use crate::workloads::{
 
 /// The parameters of a world that are fixed before it starts.
 #[derive(Clone, Debug)]
-pub(crate) struct WorldPlan {
+pub struct WorldPlan {
     /// The broker properties, with Kafka's names.
-    pub(crate) properties: Vec<(String, String)>,
+    pub properties: Vec<(String, String)>,
     /// The number of partitions of the topic.
     pub(crate) parts: PartitionNumber,
     /// The number of groups that commit offsets.
@@ -46,15 +46,15 @@ pub(crate) struct WorldPlan {
     /// The clients, starting with client 1. Client 0 is the auditor, which is not in this list.
     pub(crate) clients: Vec<Client>,
     /// The fault rates.
-    pub(crate) profile: FaultProfile,
+    pub profile: FaultProfile,
     /// The latest time at which faults stop, in microseconds.
     pub(crate) work_us: u64,
     /// The multiplier for the idle time of background clients; 1 in a large world.
     pub(crate) idle_factor: u64,
     /// The multiplier for the fault rates in `profile` during the work phase.
-    pub(crate) intensity: u32,
+    pub intensity: u32,
     /// Whether producer state expires within the run.
-    pub(crate) forgets_producers: bool,
+    pub forgets_producers: bool,
     /// Whether producer epochs are advanced to near exhaustion at the first clean shutdown.
     pub(crate) ages_epochs: bool,
     /// The probability, out of 10,000, that the checkpoint is lost when a crash leaves a hole in a
@@ -64,7 +64,7 @@ pub(crate) struct WorldPlan {
     /// run.
     pub(crate) compacts: Option<bool>,
     /// Whether the last group has members that run a consume-transform-produce loop.
-    pub(crate) pipeline: bool,
+    pub pipeline: bool,
     /// Whether `__consumer_offsets` is created on demand, by the first client that needs it.
     pub(crate) late_groups: bool,
     /// The transaction timeout, in ms.
@@ -79,7 +79,7 @@ pub(crate) struct WorldPlan {
     /// oracles must detect.
     pub(crate) lying_disk: bool,
     /// The brokers.
-    pub(crate) brokers: BrokerPlan,
+    pub brokers: BrokerPlan,
     pub(crate) replacement: Option<PlannedReplacement>,
 }
 
@@ -111,6 +111,19 @@ impl WorldPlan {
             brokers: BrokerPlan { count: 1, ..BrokerPlan::default() },
         }
     }
+
+    /// Returns a plan that only runs one conformance check, without faults.
+    #[must_use]
+    pub fn of_check(check: u32) -> Self {
+        let clients = vec![Client::new(ConformanceClient::new(vec![check]))];
+        Self { properties: base_properties(), clients, ..Self::empty() }
+    }
+
+    /// Returns whether a client has a transactional id.
+    #[must_use]
+    pub fn has_transactional_ids(&self) -> bool {
+        self.clients.iter().any(|client| client.transactional_id().is_some())
+    }
 }
 
 /// The number of brokers and their cluster configuration.
@@ -119,44 +132,21 @@ pub struct BrokerPlan {
     /// The number of brokers. A single broker without a bucket is standalone.
     pub count: usize,
     /// The indexes of the older brokers that do not support WriteTxnMarkers v2 (KIP-1228).
-    pub of_old: Vec<usize>,
+    pub legacy: Vec<usize>,
     /// The leader of the first partition of `__transaction_state`. The other partitions are
     /// assigned round-robin.
     pub first_leader: usize,
     /// Whether clients discover leaders with Metadata and FindCoordinator requests. Otherwise the
     /// world provides them.
-    pub asked: bool,
+    pub discovers_leaders: bool,
     /// Whether the brokers store their logs in a bucket.
     pub bucket: bool,
 }
 
 impl BrokerPlan {
-    /// Returns a single broker, or the cluster without a bucket of a recorded run. Seeds do not
-    /// generate that mode, because the server does not have it.
-    fn draw(choices: &mut ChoiceSource, profile: &mut FaultProfile) -> Self {
-        let count = match choices
-            .only_recorded(Label::Brokers, if profile.pacing.is_enabled() { 80 } else { 16 })
-        {
-            14 => 2,
-            15 => 3,
-            _ => return Self { count: 1, ..Self::default() },
-        };
-        let of_old =
-            (0..count as usize).filter(|_| choices.below(Label::Brokers, 6) == 5).collect();
-        let first_leader = choices.below(Label::Brokers, count) as usize;
-        profile.draw_between_brokers(choices);
-        // A clustered broker only reads logs that it has written since it became the leader.
-        for fault in [Fault::NewerRecord, Fault::LoseCheckpoints] {
-            profile.set_rate(fault, 0);
-        }
-        let asked = choices.below(Label::Brokers, 4) > 0;
-        Self { count: count as usize, of_old, first_leader, asked, bucket: false }
-    }
-
-    /// In one world in five, unless `given` decides it, replaces these brokers with one to three
-    /// that store their logs in a bucket.
-    fn or_in_bucket(
-        self,
+    /// Returns a standalone broker, or one to three brokers with a bucket in one world in five.
+    /// Seeds generate no cluster without a bucket, because the server has no such mode.
+    fn draw(
         choices: &mut ChoiceSource,
         overrides: WorldOverrides,
         profile: &mut FaultProfile,
@@ -169,14 +159,13 @@ impl BrokerPlan {
             }
         };
         if bucket_choice < if profile.pacing.is_enabled() { 8 } else { 9 } {
-            return self;
+            return Self { count: 1, ..Self::default() };
         }
         let count = 1 + choices.below(Label::Bucket, 3) as usize;
-        if self.count == 1 {
-            profile.draw_between_brokers(choices);
-            for fault in [Fault::NewerRecord, Fault::LoseCheckpoints] {
-                profile.set_rate(fault, 0);
-            }
+        profile.draw_between_brokers(choices);
+        // A clustered broker only reads logs that it has written since it became the leader.
+        for fault in [Fault::NewerRecord, Fault::LoseCheckpoints] {
+            profile.set_rate(fault, 0);
         }
         // A broker needs several bucket round trips before it leads a partition, so cap the crash
         // rate.
@@ -184,8 +173,8 @@ impl BrokerPlan {
         let lease_ms = restart_config::LEASES_MS[choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
         restart_config::draw_leases(choices, count, lease_ms, set);
-        restart_config::draw_format_and_cordon(choices, set);
-        let interval = [128, 2, 5, 16][choices.below(Label::Later, 4) as usize];
+        restart_config::draw_cordon(choices, set);
+        let interval = [128, 2, 5, 16][choices.below(Label::RestartConfig, 4) as usize];
         set("sim.metadata.snapshot.interval", interval.to_string());
         set("verdict.bucket.poll.ms", (lease_ms / 6).to_string());
         let linger_ms = [5, 0, 50][choices.below(Label::Bucket, 3) as usize];
@@ -199,8 +188,7 @@ impl BrokerPlan {
         if count > 1 && choices.below(Label::Racks, 3) == 2 {
             set("broker.rack", "zone".to_owned());
         }
-        let of_old = self.of_old.into_iter().filter(|at| *at < count).collect();
-        Self { count, of_old, first_leader: 0, asked: true, bucket: true }
+        Self { count, legacy: Vec::new(), first_leader: 0, discovers_leaders: true, bucket: true }
     }
 }
 
@@ -219,7 +207,7 @@ pub fn base_properties() -> Vec<(String, String)> {
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", SWEEP_MS.to_string()),
         ("num.partitions", "1".to_owned()),
         ("sim.journal.bytes", "65536".to_owned()),
-        ("verdict.place.bytes", i64::MAX.to_string()),
+        ("verdict.direct.write.bytes", i64::MAX.to_string()),
     ]
     .into_iter()
     .map(|(key, value)| (key.to_owned(), value))
@@ -263,16 +251,33 @@ pub(super) fn set_property(
         SHARED_SYNCS => config.shares_txn_syncs = number()? > 0,
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
-        _ => config.set_exact(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
+        _ => config.set(key, value).map_err(|error| format!("{key}={value}: {error}"))?,
     }
     Ok(())
+}
+
+/// Adds the work beside that of the main clients: small batches, checks, restarts and optional workloads.
+fn draw_extra_work(
+    choices: &mut ChoiceSource,
+    params: &WorldParams,
+    parts: PartitionNumber,
+    has_bucket: bool,
+    properties: &mut Vec<(String, String)>,
+    clients: &mut Vec<Client>,
+) {
+    draw_small_batches(choices, properties, clients);
+    draw_checking_clients(choices, params, properties, clients);
+    draw_restarts(choices, params.standalone, properties);
+    if (params.standalone || has_bucket) && !params.loses_power {
+        draw_optional_workloads(choices, params, parts, properties, clients);
+    }
 }
 
 impl WorldPlan {
     /// Generates a standard world: clients, their steps, the configuration and a random subset of
     /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]
-    pub(crate) fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
+    pub fn draw(choices: &mut ChoiceSource, overrides: WorldOverrides) -> Self {
         let size = WorldSize::draw(choices, overrides.size);
         let scale = size.scale();
         let mut profile = FaultProfile::draw(choices);
@@ -284,14 +289,12 @@ impl WorldPlan {
         let mut set = |key: &str, value: String| properties.push((key.to_owned(), value));
         draw_store(choices, &scale, &mut set);
         let mut txn = TransactionPlan::draw(choices, &mut profile, &mut set);
-        let brokers = BrokerPlan::draw(choices, &mut profile);
-        let brokers = brokers.or_in_bucket(choices, overrides, &mut profile, &mut set);
+        let brokers = BrokerPlan::draw(choices, overrides, &mut profile, &mut set);
         txn.draw_first_epoch(choices, brokers.bucket, &mut set);
         let standalone = brokers.count == 1 && !brokers.bucket;
         let loses_power =
             draw_durability(choices, overrides.os, standalone, &mut profile, &mut set);
         let group = GroupPlan::draw(choices, profile.pacing.is_enabled(), &mut set);
-        let later_group_size = group.as_ref().and_then(|group| group.restart_max_size);
         let pipeline = group.is_some();
         draw_deletion(choices, !pipeline && (standalone || brokers.bucket), &mut set);
         let params = WorldParams {
@@ -308,14 +311,13 @@ impl WorldPlan {
             is_paced: profile.pacing.is_enabled(),
         };
         let (mut clients, parts) = clients::draw_clients(choices, &params);
-        let compacts = draw_later_features(choices, &params, &mut properties, &mut clients);
+        let compacts = draw_cleaning(choices, &mut properties);
+        draw_two_phase(choices, &params, &mut properties, &mut clients);
+        draw_levels(choices, &params, &mut clients);
         let intensity = size.draw_intensity(choices);
         let work_us = txn.work_us(draw_in_range(choices, Label::WorldSize, scale.work_ms));
         let late_groups = draw_late_groups(choices, standalone && !pipeline);
-        draw_newest_features(choices, &params, &mut properties, &mut clients);
-        if (standalone || brokers.bucket) && !loses_power {
-            draw_optional_workloads(choices, &params, parts, &mut properties, &mut clients);
-        }
+        draw_extra_work(choices, &params, parts, brokers.bucket, &mut properties, &mut clients);
         server_paths::draw(choices, brokers.bucket, &mut properties);
         // AddOffsetsToTxn can precede the offsets topic, and then relies on its configured size.
         properties.retain(|(key, _)| !late_groups || key != "later.offsets.topic.num.partitions");
@@ -340,7 +342,7 @@ impl WorldPlan {
             timeout_ms,
             replacement: PlannedReplacement::draw(choices, &brokers),
             brokers,
-            later_group_size,
+            later_group_size: params.group.as_ref().and_then(|group| group.restart_max_size),
             loses_power,
             has_unknown_dir: choices.below(Label::Bystander, 4) > 0,
             lying_disk: false,
@@ -350,14 +352,14 @@ impl WorldPlan {
 
     /// Returns the cluster environment, or `None` for a standalone broker.
     pub(super) fn cluster(&self, config: &BrokerConfig) -> Option<SimCluster> {
-        let BrokerPlan { count, of_old, first_leader, asked, bucket } = &self.brokers;
+        let BrokerPlan { count, legacy, first_leader, discovers_leaders, bucket } = &self.brokers;
         let internal =
             (config.offsets_topic_num_partitions, config.transaction_state_log_num_partitions);
         if *count <= 1 && !*bucket {
             return None;
         }
-        let cluster = SimCluster::new(*count, of_old.clone(), self.parts, internal, *first_leader)
-            .with_leader_discovery(*asked);
+        let cluster = SimCluster::new(*count, legacy.clone(), self.parts, internal, *first_leader)
+            .with_leader_discovery(*discovers_leaders);
         let slowness = self.profile.rate_of(Fault::BucketSlow);
         let in_bucket = |cluster: SimCluster| {
             cluster
@@ -483,36 +485,29 @@ fn draw_producer_expiry(
     forgets
 }
 
-/// Draws the features that were added to the simulator later. They come after the other choices so
-/// that existing seeds are otherwise unchanged. Returns the result of [`draw_cleaning`].
-fn draw_later_features(
-    choices: &mut ChoiceSource,
-    params: &WorldParams,
-    properties: &mut Vec<(String, String)>,
-    clients: &mut Vec<Client>,
-) -> Option<bool> {
-    let compacts = draw_cleaning(choices, properties);
-    draw_two_phase(choices, params, properties, clients);
-    draw_levels(choices, params, clients);
-    compacts
-}
-
-/// Like [`draw_later_features`], for the features that were added after those.
-fn draw_newest_features(
+/// May add the clients that check ACLs and conformance.
+fn draw_checking_clients(
     choices: &mut ChoiceSource,
     params: &WorldParams,
     properties: &mut Vec<(String, String)>,
     clients: &mut Vec<Client>,
 ) {
-    draw_small_batches(choices, properties, clients);
-    if params.standalone && params.group.is_none() && !params.loses_power {
+    let is_durable = params.standalone && !params.loses_power;
+    if is_durable && params.group.is_none() {
         add(acl::draw(params.setup(clients, params.parts), choices), properties, clients);
     }
-    draw_restart_overrides(choices, params.standalone, properties);
-    clients.extend(
-        ConformanceClient::draw(choices, params.standalone && !params.loses_power).map(Client::new),
-    );
-    if params.standalone && choices.below(Label::Property, 3) == 2 {
+    clients.extend(ConformanceClient::draw(choices, is_durable).map(Client::new));
+}
+
+/// Chooses what a broker finds when it restarts: other properties, and for a standalone one in one world
+/// in three, frequent snapshots of its metadata.
+fn draw_restarts(
+    choices: &mut ChoiceSource,
+    standalone: bool,
+    properties: &mut Vec<(String, String)>,
+) {
+    draw_restart_overrides(choices, standalone, properties);
+    if standalone && choices.below(Label::Property, 3) == 2 {
         let key = "metadata.log.max.record.bytes.between.snapshots";
         properties.push((key.to_owned(), "256".to_owned()));
     }
@@ -538,7 +533,7 @@ fn draw_small_batches(
 }
 
 /// In one world in three, runs log compaction continuously on the internal topics, and in half of
-/// those also on the clients' topic. Drawn late so that other worlds are unchanged.
+/// those also on the clients' topic.
 fn draw_cleaning(
     choices: &mut ChoiceSource,
     properties: &mut Vec<(String, String)>,
@@ -653,14 +648,14 @@ fn draw_store(choices: &mut ChoiceSource, scale: &SizeRanges, set: &mut impl FnM
         "sim.journal.bytes",
         scale.journal_bytes[choices.below(Label::Property, 4) as usize].to_string(),
     );
-    if choices.below(Label::Later, 8) == 7 {
+    if choices.below(Label::RestartConfig, 8) == 7 {
         set("verdict.journal.max.bytes", "131072".to_owned());
     }
     // Most worlds write all batches through the journal, where turns have more failure modes.
     if let Some(bytes) =
         (choices.below(Label::Placing, 8) as usize).checked_sub(5).map(|size| [0, 200, 1_000][size])
     {
-        set("verdict.place.bytes", bytes.to_string());
+        set("verdict.direct.write.bytes", bytes.to_string());
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn draw_durability(
     // enable them, since the mode is designed for that. This uses a different choice stream than
     // the mode, so the world is the same whether or not the mode was given.
     if let Some(size) = (choices.below(Label::Placing, 6) as usize).checked_sub(3) {
-        set("verdict.place.bytes", [0, 200, 1_000][size].to_string());
+        set("verdict.direct.write.bytes", [0, 200, 1_000][size].to_string());
     }
     profile.set_rate(Fault::Corrupt, 0);
     let loses_power = choices.below(Label::Death, 2) == 1;

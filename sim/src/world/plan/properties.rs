@@ -4,8 +4,6 @@
 pub(crate) const PROTECTIONS: &str = "verdict.protections.enable";
 pub(crate) const HELD_REQUESTS: &str = "sim.held.requests";
 pub(crate) const SHARED_SYNCS: &str = "sim.shared.syncs";
-/// The format in which a server creates a bucket.
-pub(crate) const BUCKET_FORMAT: i16 = 4;
 
 /// The expiration is longer than a batch can be in flight, unless a fault delays it.
 pub(crate) const PRODUCER_EXPIRY: [(&str, &str); 2] =

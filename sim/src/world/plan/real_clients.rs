@@ -3,7 +3,7 @@
 
 use super::WorldPlan;
 use super::broker_profile::BrokerProfile;
-use super::properties::{BUCKET_FORMAT, PROTECTIONS};
+use super::properties::PROTECTIONS;
 use crate::env::client_library::ClientLibrary::{
     self, AioKafka, FranzGo, Java, KafkaGo, KafkaJs, Librdkafka, Sarama,
 };
@@ -32,9 +32,9 @@ impl WorldPlan {
     /// `version` is the initial level of `transaction.version`.
     pub(super) fn with_real_clients(mut self, source: &mut ChoiceSource, version: i16) -> Self {
         let choices = &mut source.of(owners::REAL_CLIENTS);
-        let checks_dead_letters = choices.below(Label::Later, 8) > 0;
+        let checks_dead_letters = choices.below(Label::RestartConfig, 8) > 0;
         // Retries for two minutes would outlast the state of their producer.
-        let uses_defaults = choices.below(Label::Later, 8) == 7 && !self.forgets_producers;
+        let uses_defaults = choices.below(Label::RestartConfig, 8) == 7 && !self.forgets_producers;
         for client in &mut self.clients {
             if let Some(consumer) = client.get_mut::<ShareConsumer>() {
                 consumer.is_modelled = checks_dead_letters;
@@ -45,7 +45,7 @@ impl WorldPlan {
                 reader.use_defaults();
             }
         }
-        if self.may_reconfigure() && choices.below(Label::Later, 2) == 1 {
+        if self.may_reconfigure() && choices.below(Label::RestartConfig, 2) == 1 {
             self.add_reconfiguration(choices, version);
         }
         self.with_protections(source).with_theme(source)
@@ -54,22 +54,18 @@ impl WorldPlan {
     /// Gives the brokers the whole behaviour of the server, in place of the parts that were drawn.
     fn use_server_profile(&mut self) {
         self.properties.extend(BrokerProfile::Server.properties(self.brokers.bucket));
-        if self.brokers.bucket {
-            self.properties.retain(|(key, _)| !key.ends_with("verdict.bucket.format"));
-            self.set(&[("verdict.bucket.format", &BUCKET_FORMAT.to_string())]);
-        }
     }
 
     /// Turns the protections on in most worlds. Their producers then do what Apache Kafka would not
     /// survive.
     fn with_protections(mut self, source: &mut ChoiceSource) -> Self {
-        let draw = source.of(owners::BROKER_PROFILE).below(Label::Later, 100);
+        let draw = source.of(owners::BROKER_PROFILE).below(Label::RestartConfig, 100);
         let is_server = draw >= 100 - SERVER_PERCENT;
         if is_server {
             self.use_server_profile();
         }
         let choices = &mut source.of(owners::PROTECTIONS);
-        if choices.below(Label::Later, 4) == 0 && !is_server {
+        if choices.below(Label::RestartConfig, 4) == 0 && !is_server {
             return self;
         }
         self.set(&[(PROTECTIONS, "true")]);
@@ -78,10 +74,12 @@ impl WorldPlan {
             && self.properties.iter().all(|property| property.0 != "log.retention.ms");
         for client in &mut self.clients {
             let Some(producer) = client.get_mut::<Producer>() else { continue };
-            if producer.kind() == ProducerKind::Classic && choices.below(Label::Later, 2) == 1 {
+            if producer.kind() == ProducerKind::Classic
+                && choices.below(Label::RestartConfig, 2) == 1
+            {
                 producer.reuse_sequences();
             }
-            if may_be_old && choices.below(Label::Later, 2) == 1 {
+            if may_be_old && choices.below(Label::RestartConfig, 2) == 1 {
                 producer.use_old_timestamps();
             }
         }
@@ -92,7 +90,7 @@ impl WorldPlan {
     /// them, and the only faults are planned restarts and moves.
     fn with_libraries(mut self, source: &mut ChoiceSource) -> Self {
         let choices = &mut source.of(owners::LIBRARIES);
-        let is_planned = choices.below(Label::Later, WORLDS_PER_PLANNED) == 1;
+        let is_planned = choices.below(Label::RestartConfig, WORLDS_PER_PLANNED) == 1;
         for client in &mut self.clients {
             let Some(producer) = client.get_mut::<Producer>() else { continue };
             let libraries: &[ClientLibrary] = match producer.kind() {
@@ -103,9 +101,9 @@ impl WorldPlan {
                 }
                 ProducerKind::Classic => &[Java, FranzGo, Sarama, KafkaJs, KafkaGo, AioKafka],
             };
-            if is_planned || choices.below(Label::Later, 2) == 1 {
+            if is_planned || choices.below(Label::RestartConfig, 2) == 1 {
                 producer.imitate(
-                    libraries[choices.below(Label::Later, libraries.len() as u32) as usize],
+                    libraries[choices.below(Label::RestartConfig, libraries.len() as u32) as usize],
                 );
             }
         }
@@ -163,7 +161,7 @@ impl WorldPlan {
         if !self.pipeline {
             effects.push(Effect::Retention);
         }
-        if self.compacts.is_some() || choices.below(Label::Later, 2) == 1 {
+        if self.compacts.is_some() || choices.below(Label::RestartConfig, 2) == 1 {
             effects.push(Effect::Compaction);
             self.set(&FREQUENT_COMPACTION);
         }
@@ -176,7 +174,7 @@ impl WorldPlan {
         if !self.pipeline && !self.clients.iter().any(is_classic) {
             effects.push(Effect::Verification);
         }
-        if choices.below(Label::Later, 3) == 2 {
+        if choices.below(Label::RestartConfig, 3) == 2 {
             effects.push(Effect::Delivery);
             self.set(&share::PROPERTIES);
             let consumer = ShareConsumer::with_changing_settings(self.next_client(), self.parts);
@@ -186,11 +184,12 @@ impl WorldPlan {
             effects.push(Effect::Placement);
         }
         let mut first_parts = self.parts;
-        if choices.below(Label::Later, 2) == 1 {
-            first_parts -= choices.below(Label::Later, self.parts.into()) as PartitionNumber;
+        if choices.below(Label::RestartConfig, 2) == 1 {
+            first_parts -=
+                choices.below(Label::RestartConfig, self.parts.into()) as PartitionNumber;
         }
         // An import or a restore starts a broker with a pause, which the operator later ends with 0.
-        if choices.below(Label::Later, 4) == 3 {
+        if choices.below(Label::RestartConfig, 4) == 3 {
             self.set(&[
                 ("verdict.retention.pause.ms", "1500"),
                 ("later.verdict.retention.pause.ms", "0"),

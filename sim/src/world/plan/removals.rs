@@ -26,7 +26,7 @@ pub struct PlanRemovals {
 impl PlanRemovals {
     /// Formats the removals as one string per client: `2 gone`, `3 without 0 4 5-9`.
     #[must_use]
-    pub fn to_texts(&self) -> Vec<String> {
+    pub(crate) fn to_texts(&self) -> Vec<String> {
         let gone = self.clients.iter().map(|client| format!("{client} gone"));
         let steps = self.steps.iter().filter(|(client, _)| !self.clients.contains(client));
         let steps =
@@ -37,7 +37,7 @@ impl PlanRemovals {
 
     /// Parses the output of [`Self::to_texts`]. Returns `None` if a string is malformed.
     #[must_use]
-    pub fn from_texts(texts: &[String]) -> Option<Self> {
+    pub(crate) fn from_texts(texts: &[String]) -> Option<Self> {
         let mut removals = Self::default();
         for text in texts {
             if text == "lying disk" {
@@ -98,7 +98,7 @@ impl WorldPlan {
     }
 
     /// Removes the scripted checks at the end of the world.
-    pub(crate) fn remove_checks(&mut self) {
+    pub fn remove_checks(&mut self) {
         let checks = self.clients.iter_mut().filter(|client| client.is::<ConformanceClient>());
         checks.for_each(|client| *client = Client::new(Removed));
     }
@@ -122,7 +122,7 @@ impl WorldPlan {
     /// Returns the size of the workload: one for each producer step, and one for each other client
     /// that does more than read.
     #[must_use]
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         self.clients.iter().map(|client| client.size()).sum()
     }
 }

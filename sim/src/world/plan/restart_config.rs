@@ -19,34 +19,23 @@ pub(super) fn draw_leases(
     shortest_ms: u64,
     set: &mut impl FnMut(&str, String),
 ) {
-    if choices.below(Label::Later, 2) == 0 {
+    if choices.below(Label::RestartConfig, 2) == 0 {
         return;
     }
     for (broker, prefix) in (0..brokers).flat_map(|at| [(at, ""), (at, OVERRIDE_PREFIX)]) {
-        let lease_ms = LEASES_MS[choices.below(Label::Later, 3) as usize].max(shortest_ms);
+        let lease_ms = LEASES_MS[choices.below(Label::RestartConfig, 3) as usize].max(shortest_ms);
         set(&format!("{prefix}{BROKER_PREFIX}{broker}.verdict.lease.ms"), lease_ms.to_string());
     }
 }
 
-/// Starts a third of the buckets in format 2 or 3. The first restart upgrades them.
-/// In a few others, one broker is cordoned until or from its first restart.
-pub(super) fn draw_format_and_cordon(
-    choices: &mut ChoiceSource,
-    set: &mut impl FnMut(&str, String),
-) {
-    let choice = choices.below(Label::Later, 9);
-    if choice < 6 {
-        // A scenario that is made from this world would otherwise have format 3.
-        set("verdict.bucket.format", "4".to_owned());
-    }
-    let (key, first, later) = match choice {
-        4 => (format!("{BROKER_PREFIX}0.cordoned.log.dirs"), "*", ""),
-        5 => (format!("{BROKER_PREFIX}0.cordoned.log.dirs"), "", "*"),
-        6 => ("verdict.bucket.format".to_owned(), "2", "3"),
-        7 => ("verdict.bucket.format".to_owned(), "2", "4"),
-        8 => ("verdict.bucket.format".to_owned(), "3", "4"),
+/// In two worlds of nine, one broker is cordoned until or from its first restart.
+pub(super) fn draw_cordon(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) {
+    let (first, later) = match choices.below(Label::RestartConfig, 9) {
+        4 => ("*", ""),
+        5 => ("", "*"),
         _ => return,
     };
+    let key = format!("{BROKER_PREFIX}0.cordoned.log.dirs");
     set(&key, first.to_owned());
     set(&format!("{OVERRIDE_PREFIX}{key}"), later.to_owned());
 }
@@ -68,13 +57,13 @@ pub(super) fn draw_restart_overrides(
     standalone: bool,
     properties: &mut Vec<(String, String)>,
 ) {
-    if !standalone || choices.below(Label::Later, 4) < 3 {
+    if !standalone || choices.below(Label::RestartConfig, 4) < 3 {
         return;
     }
     let syncs = !properties.iter().any(|(key, value)| key == "verdict.durability" && value == "os");
     let mut later = |key: &str, values: &[&str]| {
         // Each property is left unchanged half of the time.
-        let drawn = choices.below(Label::Later, 2 * values.len() as u32) as usize;
+        let drawn = choices.below(Label::RestartConfig, 2 * values.len() as u32) as usize;
         if let Some(value) = values.get(drawn) {
             properties.push((format!("{OVERRIDE_PREFIX}{key}"), (*value).to_owned()));
         }
@@ -84,7 +73,7 @@ pub(super) fn draw_restart_overrides(
     }
     later("sim.journal.bytes", &["16384", "32768", "65536"]);
     later("sim.segment.bytes", &["2000", "10000", "1048576"]);
-    later("verdict.place.bytes", &["0", "200", "1000", "9223372036854775807"]);
+    later("verdict.direct.write.bytes", &["0", "200", "1000", "9223372036854775807"]);
     later("verdict.cache.bytes", &["0", "4000", "1048576"]);
     later("offsets.topic.num.partitions", &["1", "3"]);
     later("transaction.state.log.num.partitions", &["1", "3"]);

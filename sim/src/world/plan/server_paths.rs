@@ -14,7 +14,7 @@ pub(super) fn draw(
     let choices = &mut choices.of(owners::SERVER_PATHS);
     // Sets a property to each value in one of `worlds` worlds.
     let mut draw = |key: &str, worlds: u32, values: &[&str]| {
-        let from_last = worlds - 1 - choices.below(Label::Later, worlds);
+        let from_last = worlds - 1 - choices.below(Label::RestartConfig, worlds);
         if let Some(value) = values.get(from_last as usize) {
             properties.push((key.to_owned(), (*value).to_owned()));
         }

@@ -176,7 +176,7 @@ impl WorldPlan {
         let choices = &mut source.of(owners::THEME);
         let mut candidates = THEMES.iter().filter(|theme| (theme.applies)(&self));
         let Some(theme) =
-            candidates.find(|it| choices.below(Label::Later, 100) >= 100 - it.percent)
+            candidates.find(|it| choices.below(Label::RestartConfig, 100) >= 100 - it.percent)
         else {
             return self;
         };
@@ -192,7 +192,7 @@ impl WorldPlan {
             {
                 continue;
             }
-            let rate = most - choices.below(Label::Later, most * 3 / 4);
+            let rate = most - choices.below(Label::RestartConfig, most * 3 / 4);
             self.profile.set_rate(fault, rate);
         }
         self.intensity = 1;

@@ -87,14 +87,12 @@ impl LedLogs {
         to: &ChunkMap<PartitionId, NodeId>,
         view: &ClusterView,
     ) -> ChunkMap<NodeId, CheckpointEncoder> {
-        let mut entries = ChunkMap::new();
+        let mut entries: ChunkMap<_, CheckpointEncoder> = ChunkMap::new();
         for (id, node) in to {
             let Some(placement) = view.state.partitions().get(id) else { continue };
             let leadership = Leadership::new(*id, placement.epoch);
             if let Some(image) = self.logs.get(&leadership) {
-                let encoder = entries
-                    .entry(*node)
-                    .or_insert_with(|| CheckpointEncoder::new(view.state.format()));
+                let encoder = entries.entry(*node).or_default();
                 encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
             }
         }

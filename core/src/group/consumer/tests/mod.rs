@@ -198,7 +198,7 @@ impl ConsumerHarness {
     }
 
     fn send_heartbeat(&mut self, request: &ConsumerHeartbeat) -> RequestId {
-        self.send(|groups, now, to| groups.consumer_heartbeat(now, to, request))
+        self.send(|groups, now, to| groups.consumer_heartbeat(now, to, request, &|_| true))
     }
 
     fn take_response(

@@ -86,16 +86,6 @@ fn broker_that_publishes_no_lease_gets_at_least_the_default() {
 }
 
 #[test]
-fn lease_is_renewed_often_next_to_a_broker_that_ignores_published_leases() {
-    let mut cluster = TestCluster::with(&[1], long_lease);
-    join_as_former_release(&mut cluster.bucket, 2);
-    cluster.pass_ms(1_000);
-    cluster.bucket_ops.clear();
-    cluster.pass_ms(3_000);
-    assert!(cluster.count("create", "lives/") >= 8, "{:?}", cluster.bucket_ops);
-}
-
-#[test]
 fn late_result_for_a_replaced_failure_detector_is_ignored() {
     let mut cluster = TestCluster::with(&[1, 2], short_lease);
     // Broker 1 is incarnation 1, so this is a read by the failure detector of broker 2.

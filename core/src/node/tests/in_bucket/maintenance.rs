@@ -4,10 +4,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use verdict_store::maintenance::NO_TIME;
+
 use super::damage::{SETTLE_MS, checkpointed, journaled};
 use super::test_cluster::TestCluster;
 use crate::cluster::BucketOp;
-use crate::cluster::maintenance::{MaintenanceError, check, repair, repair_at};
+use crate::cluster::maintenance::{MaintenanceError, check, repair};
 use crate::cluster::testing::write_bundle;
 use crate::damage::{Damage, Impact, RepairReport};
 use crate::node::tests::error_codes::UNKNOWN_PRODUCER_ID;
@@ -25,7 +27,7 @@ impl TestCluster {
     }
 
     pub(super) fn try_repair(&mut self, apply: bool) -> Result<RepairReport, MaintenanceError> {
-        repair(&mut |op| Ok(self.bucket.perform(op)), apply, &mut |_| {})
+        repair(&mut |op| Ok(self.bucket.perform(op)), apply, NO_TIME, &mut |_| {})
     }
 
     /// Repairs the bucket and starts a broker. Asserts that a dry run reports the same without
@@ -126,7 +128,7 @@ fn repair_keeps_a_producer_with_old_timestamps() {
     cluster.stop(1);
     cluster.corrupt(&cluster.keys("segments/")[1]);
     let now_ms = cluster.now.wall_ms;
-    repair_at(&mut |op| Ok(cluster.bucket.perform(op)), true, now_ms, &mut |_| {}).unwrap();
+    repair(&mut |op| Ok(cluster.bucket.perform(op)), true, now_ms, &mut |_| {}).unwrap();
     cluster.restart(1);
     assert_eq!(cluster.write("t-0", None, producer, 0), Ok(300));
 }
@@ -271,7 +273,7 @@ fn interrupted_repair_can_be_run_again_with_or_without_a_start_in_between() {
             left -= i32::from(matches!(op, BucketOp::Create { .. }));
             if left < 0 { Err("interrupted".into()) } else { Ok(cluster.bucket.perform(op)) }
         };
-        let _interrupted = repair(&mut perform, true, &mut |_| {});
+        let _interrupted = repair(&mut perform, true, NO_TIME, &mut |_| {});
         if starts {
             cluster.restart(1);
             cluster.pass_ms(SETTLE_MS);

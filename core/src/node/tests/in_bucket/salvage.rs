@@ -6,6 +6,8 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use verdict_store::maintenance::NO_TIME;
+
 use super::damage::{SETTLE_MS, checkpointed, journaled};
 use super::test_cluster::TestCluster;
 use crate::batch::{BatchBuilder, ValidatedRecords};
@@ -271,7 +273,7 @@ fn repair_with_bad_read(cluster: &mut TestCluster, bad: usize) -> (RepairReport,
         }
         Ok(BucketOutcome::Bytes(bytes.into()))
     };
-    let report = repair(&mut perform, true, &mut |_| {}).unwrap();
+    let report = repair(&mut perform, true, NO_TIME, &mut |_| {}).unwrap();
     (report, reads)
 }
 
@@ -319,7 +321,7 @@ fn repair_fails_if_no_two_reads_of_an_object_agree() {
         }
         Ok(cluster.bucket.perform(op))
     };
-    let result = repair(&mut perform, true, &mut |_| {});
+    let result = repair(&mut perform, true, NO_TIME, &mut |_| {});
     assert_eq!(result, Err(MaintenanceError::UnstableReads(key)));
 }
 

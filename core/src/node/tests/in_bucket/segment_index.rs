@@ -5,7 +5,6 @@ use alloc::string::String;
 
 use super::test_cluster::TestCluster;
 use crate::batch::{BatchBuilder, ValidatedRecords};
-use crate::cluster::testing::bootstrap_in_format_2;
 use crate::config::BrokerConfig;
 use crate::damage::Impact;
 use crate::error::ErrorCode;
@@ -37,12 +36,8 @@ fn write(cluster: &mut TestCluster, to: &str, timestamp: i64, bytes: usize) {
 }
 
 /// Returns a restarted broker whose records are all in remote segments.
-fn remote_log(is_format_2: bool) -> TestCluster {
+fn remote_log() -> TestCluster {
     let mut cluster = TestCluster::start(&[1]);
-    if is_format_2 {
-        bootstrap_in_format_2(&mut cluster.bucket);
-        cluster.restart(1);
-    }
     cluster.create(1, &[]);
     (0..RECORDS).for_each(|offset| write(&mut cluster, "t-0", timestamp_of(offset), 2_000));
     (0..2).for_each(|_| cluster.restart(1));
@@ -72,27 +67,27 @@ fn look_up_many(cluster: &mut TestCluster, log_start: i64) -> usize {
 
 #[test]
 fn timestamp_lookup_reads_less_than_a_block() {
-    let bytes = look_up_many(&mut remote_log(false), 0);
+    let bytes = look_up_many(&mut remote_log(), 0);
     assert!((1..BLOCK_BYTES).contains(&bytes), "{bytes}");
 }
 
 #[test]
 fn max_timestamp_lookup_reads_less_than_a_block() {
-    let (offset, bytes) = look_up(&mut remote_log(false), "t-0", MAX_TIMESTAMP);
+    let (offset, bytes) = look_up(&mut remote_log(), "t-0", MAX_TIMESTAMP);
     assert_eq!(offset, NEWEST);
     assert!((1..BLOCK_BYTES).contains(&bytes), "{bytes}");
 }
 
 #[test]
 fn timestamp_lookup_skips_deleted_records() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     cluster.call(1, 2, delete_records("t-0", NEWEST + 1));
     look_up_many(&mut cluster, NEWEST + 1);
 }
 
 #[test]
 fn first_fetch_from_the_middle_of_a_segment_reads_less_than_a_block() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     for offset in [201, 450, 999] {
         cluster.read_bytes = 0;
         let request = Request::Fetch(fetch_request(UNCOMMITTED, &[("t-0", offset)]));
@@ -100,14 +95,6 @@ fn first_fetch_from_the_middle_of_a_segment_reads_less_than_a_block() {
         assert!((1..BLOCK_BYTES).contains(&cluster.read_bytes), "{}", cluster.read_bytes);
     }
     assert!(cluster.read("t-0", 333).into_iter().eq(333..RECORDS));
-}
-
-#[test]
-fn segments_without_an_index_are_searched_from_the_beginning() {
-    let mut cluster = remote_log(true);
-    assert!(look_up_many(&mut cluster, 0) > BLOCK_BYTES);
-    assert_eq!(look_up(&mut cluster, "t-0", MAX_TIMESTAMP).0, NEWEST);
-    assert_eq!(cluster.damage(1), []);
 }
 
 /// Lowers the timestamp in the last index entry of the first segment, but not below that of the
@@ -123,7 +110,7 @@ fn corrupt_index(cluster: &mut TestCluster) -> String {
 
 #[test]
 fn corrupt_index_is_reported_and_not_used() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     let key = corrupt_index(&mut cluster);
     look_up_many(&mut cluster, 0);
     assert!(
@@ -133,7 +120,7 @@ fn corrupt_index_is_reported_and_not_used() {
 
 #[test]
 fn repair_rebuilds_a_corrupt_index() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     cluster.stop(1);
     let key = corrupt_index(&mut cluster);
     assert!(cluster.check().iter().map(|it| &it.file).eq([&key]));
@@ -146,30 +133,21 @@ fn repair_rebuilds_a_corrupt_index() {
 #[ignore = "prints a result for docs/manual/cluster-sizing.md"]
 fn print_timestamp_lookup_bytes() {
     let configure: fn(&mut BrokerConfig) = |config| config.verdict_journal_bytes = 64 << 20;
-    for is_format_2 in [true, false] {
-        let mut cluster = TestCluster::with(&[1], configure);
-        if is_format_2 {
-            bootstrap_in_format_2(&mut cluster.bucket);
-            cluster.restart(1);
-        }
-        cluster.create(6, &[]);
-        for partition in 0..6 {
-            (0..400).for_each(|at| write(&mut cluster, &format!("t-{partition}"), at, 100_000));
-        }
-        for timestamp in [200, MAX_TIMESTAMP] {
-            (0..2).for_each(|_| cluster.restart(1));
-            let bytes = (0..6).map(|at| look_up(&mut cluster, &format!("t-{at}"), timestamp).1);
-            std::println!(
-                "format 2: {is_format_2}, timestamp {timestamp}: {} bytes",
-                bytes.sum::<usize>()
-            );
-        }
+    let mut cluster = TestCluster::with(&[1], configure);
+    cluster.create(6, &[]);
+    for partition in 0..6 {
+        (0..400).for_each(|at| write(&mut cluster, &format!("t-{partition}"), at, 100_000));
+    }
+    for timestamp in [200, MAX_TIMESTAMP] {
+        (0..2).for_each(|_| cluster.restart(1));
+        let bytes = (0..6).map(|at| look_up(&mut cluster, &format!("t-{at}"), timestamp).1);
+        std::println!("timestamp {timestamp}: {} bytes", bytes.sum::<usize>());
     }
 }
 
 #[test]
 fn largest_timestamp_is_found_in_a_segment_whose_former_largest_is_deleted() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     cluster.call(1, 2, delete_records("t-0", NEWEST + 1));
     let expected = (NEWEST + 1..RECORDS).max_by_key(|offset| timestamp_of(*offset));
     assert_eq!(Some(look_up(&mut cluster, "t-0", MAX_TIMESTAMP).0), expected);
@@ -177,7 +155,7 @@ fn largest_timestamp_is_found_in_a_segment_whose_former_largest_is_deleted() {
 
 #[test]
 fn timestamp_lookup_is_redirected_if_the_leader_changes_during_its_read() {
-    let mut cluster = remote_log(false);
+    let mut cluster = remote_log();
     cluster.join(2);
     let id = cluster.broker(1).send(8, list_offset_request(UNCOMMITTED, "t-0", 500_100));
     let reads = core::mem::take(&mut cluster.broker(1).cluster_outputs);

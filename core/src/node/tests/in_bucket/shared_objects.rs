@@ -10,7 +10,6 @@ use crate::backup::testing::TestBackups;
 use crate::batch::batches;
 use crate::cluster::MetadataObserver;
 use crate::cluster::migration::{BucketDownload, BucketDownloadError};
-use crate::cluster::testing::{bootstrap_in_format_2, switch_to_newest_format};
 use crate::node::tests::queries::{UNCOMMITTED, fetch_request, fetched};
 use crate::node::tests::requests::{TestProducer, delete_records, delete_topics};
 use crate::wire::Request;
@@ -200,28 +199,6 @@ fn large_log_states_share_an_object_and_survive_leader_changes() {
         restored(&mut backups)
     };
     logs().for_each(|log| assert_eq!(write(&mut cluster, &log, 1), Ok(1), "a duplicate"));
-}
-
-#[test]
-fn running_broker_shares_objects_only_after_the_switch_to_format_3() {
-    let mut cluster = start();
-    bootstrap_in_format_2(&mut cluster.bucket);
-    cluster.restart(1);
-    cluster.create(PARTITIONS, &[]);
-    write_rounds(&mut cluster, 3);
-    assert_eq!(cluster.count("create", SHARED), 0);
-    for (key, object) in cluster.bucket.with_prefix("segments") {
-        assert!(batches(object.clone()).all(|batch| batch.is_ok()), "{key} has no index");
-    }
-    assert!(cluster.keys("/checkpoint/").iter().all(|key| cluster.bucket.objects[key][4] == 6));
-    switch_to_newest_format(&mut cluster.bucket);
-    cluster.pass_ms(2_000);
-    write_rounds(&mut cluster, 3);
-    assert!(cluster.count("create", SHARED) > 0);
-    cluster.restart(1);
-    cluster.pass_ms(SETTLE_MS);
-    assert_no_garbage(&mut cluster);
-    assert_all_readable(&mut cluster, 6);
 }
 
 /// Returns the logs whose first Fetch fails.

@@ -77,6 +77,8 @@ pub(super) struct TestCluster {
     pub(super) failing_prefix: Option<&'static str>,
     /// Unset once it has happened.
     pub(super) bad_read: Option<BadRead>,
+    /// If set, the number of corrupt responses so far for each object. The first seven are, each in another way.
+    pub(super) unstable_reads: Option<ChunkMap<String, u8>>,
     /// A key whose DELETE fails.
     pub(super) undeletable: Option<String>,
     /// If set, DELETEs get no result, and are counted here.
@@ -112,6 +114,7 @@ impl TestCluster {
             lost_read: None,
             failing_prefix: None,
             bad_read: None,
+            unstable_reads: None,
             undeletable: None,
             hanging_deletes: None,
             held_puts: Vec::new(),
@@ -281,7 +284,16 @@ impl TestCluster {
 
     fn respond(&mut self, op: BucketOp) -> BucketOutcome {
         let bad_read = self.bad_read.filter(|bad| op.key().starts_with(bad.prefix));
+        let key = String::from(op.key());
         let mut outcome = self.bucket.perform(op);
+        if let (Some(counts), BucketOutcome::Bytes(bytes)) =
+            (&mut self.unstable_reads, &mut outcome)
+            && let count @ ..7 = counts.entry(key).or_default()
+        {
+            *count += 1;
+            let changed = bytes.iter().map(|byte| byte ^ *count);
+            *bytes = changed.collect();
+        }
         if let (Some(bad), BucketOutcome::Bytes(bytes)) = (bad_read, &mut outcome) {
             self.bad_read = bad.after.checked_sub(1).map(|after| BadRead { after, ..bad });
             if bad.after == 0 {

@@ -65,12 +65,8 @@ fn layered(value_bytes: usize) -> (TestCluster, String) {
 }
 
 /// Returns a running broker, and the object with the producers of `t-1`.
-fn with_log_state(format: i16) -> (TestCluster, String) {
-    let mut cluster = match format {
-        2 => TestCluster::with(&[1], |config| config.verdict_bucket_format = Some(2)),
-        3 => TestCluster::with(&[1], |config| config.verdict_bucket_format = Some(3)),
-        _ => TestCluster::start(&[1]),
-    };
+fn with_log_state() -> (TestCluster, String) {
+    let mut cluster = TestCluster::start(&[1]);
     cluster.create(2, &[]);
     for id in 0..PRODUCERS {
         assert_eq!(cluster.write("t-1", None, TestProducer(id, 0), 0), Ok(id));
@@ -114,36 +110,32 @@ fn idle_broker_replaces_a_damaged_layer() {
 }
 
 #[test]
-fn damaged_log_state_is_replaced_in_every_format() {
-    for format in 2..=4 {
-        for harm in HARMS {
-            let (mut cluster, state) = with_log_state(format);
-            harm(&mut cluster, &state);
-            cluster.run_checkpoints(1);
-            cluster.assert_healed(&state);
-            cluster.restart(1);
-            assert_producers_are_known(&mut cluster);
-        }
-    }
-}
-
-#[test]
-fn inherited_log_state_is_verified() {
-    for format in 2..=4 {
-        let (mut cluster, _) = with_log_state(format);
-        cluster.restart(1);
-        cluster.pass_ms(SETTLE_MS);
-        let state = cluster.object_with(b"VDB\x01\x07");
-        cluster.corrupt(&state);
-        cluster.stop(1);
+fn damaged_log_state_is_replaced() {
+    for harm in HARMS {
+        let (mut cluster, state) = with_log_state();
+        harm(&mut cluster, &state);
+        cluster.run_checkpoints(1);
+        cluster.assert_healed(&state);
         cluster.restart(1);
         assert_producers_are_known(&mut cluster);
     }
 }
 
 #[test]
+fn inherited_log_state_is_verified() {
+    let (mut cluster, _) = with_log_state();
+    cluster.restart(1);
+    cluster.pass_ms(SETTLE_MS);
+    let state = cluster.object_with(b"VDB\x01\x07");
+    cluster.corrupt(&state);
+    cluster.stop(1);
+    cluster.restart(1);
+    assert_producers_are_known(&mut cluster);
+}
+
+#[test]
 fn log_state_is_replaced_after_its_partition_has_moved() {
-    let (mut cluster, state) = with_log_state(4);
+    let (mut cluster, state) = with_log_state();
     cluster.corrupt(&state);
     cluster.join(2);
     super::drain::cordon(&mut cluster, 1, "*");
@@ -313,4 +305,30 @@ fn missing_object_is_not_damage_while_the_broker_may_be_sealed() {
     cluster.pass_ms(1_000);
     assert!(cluster.count("read", &layer) > 0);
     assert_eq!(cluster.brokers[&1].inner.view().unhealed_objects(), 0);
+}
+
+#[test]
+fn reads_that_keep_differing_are_retried_and_are_no_damage() {
+    let (mut cluster, _) = with_log_state();
+    let last = cluster.produce_record("t-0", 0, 10);
+    cluster.brokers.remove(&1);
+    cluster.unstable_reads = Some(Default::default());
+    cluster.spawn(2);
+    for _ in 0..600 {
+        cluster.pass_ms(100);
+        assert_eq!(cluster.damage(2), []);
+    }
+    assert_producers_are_known(&mut cluster);
+    assert_eq!(cluster.produce_record("t-0", 0, 10), last + 1);
+}
+
+#[test]
+fn verification_does_not_take_reads_that_keep_differing_for_damage() {
+    let (mut cluster, _) = with_log_state();
+    cluster.unstable_reads = Some(Default::default());
+    cluster.run_checkpoints(3);
+    assert!(
+        cluster.unstable_reads.as_ref().is_some_and(|counts| counts.values().any(|it| *it > 2))
+    );
+    assert_eq!(cluster.damage(1), []);
 }

@@ -146,11 +146,11 @@ fn rejected_marker_does_not_affect_other_transactions() {
     };
     let (pid, epoch) = (result.producer_id, result.producer_epoch);
     let (add, end) = (TxnReplyTo::Client(harness.request()), harness.request());
-    harness.txn.add_partitions(harness.now, add, "y", pid, epoch, vec![topic(1)], 2);
+    harness.txn.add(harness.now, add, sender("y", (pid, epoch), true), vec![topic(1)]);
     harness.drain();
     harness.settle();
     harness.send_end(producer, Abort, true);
-    harness.txn.end_txn(harness.now, end, "y", pid, epoch, Commit, true);
+    harness.txn.end(harness.now, end, sender("y", (pid, epoch), true), Commit);
     harness.drain();
     harness.persist();
     harness.persist();

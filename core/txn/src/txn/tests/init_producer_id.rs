@@ -204,7 +204,7 @@ fn classic_fence_at_exhausted_epoch_rotates_on_next_init() {
 
 #[test]
 fn init_without_producer_id_block_returns_retriable_error() {
-    let mut txn = TxnCoordinator::new(test_config());
+    let mut txn = TxnCoordinator::for_deployment(test_config(), Deployment::SingleNode);
     let request = InitProducerId { transactional_id: None, timeout_ms: 0, ..plain_init() };
     txn.init_producer_id(Now::default(), RequestId(1), request);
     assert_eq!(txn.poll_effect(), Some(TxnEffect::AllocateProducerIds));

@@ -70,7 +70,7 @@ struct TxnHarness {
 impl TxnHarness {
     fn new(config: TxnConfig) -> Self {
         let mut harness = Self {
-            txn: TxnCoordinator::new(config),
+            txn: TxnCoordinator::for_deployment(config, Deployment::SingleNode),
             now: Now { at: Timestamp(0), wall_ms: EPOCH_MS },
             log: Vec::new(),
             appends: VecDeque::new(),
@@ -101,7 +101,8 @@ impl TxnHarness {
 
     /// Crashes the node, losing all unpersisted state, and reloads the log.
     fn crash(&mut self) {
-        self.txn = TxnCoordinator::new(self.txn.config().clone());
+        self.txn =
+            TxnCoordinator::for_deployment(self.txn.config().clone(), Deployment::SingleNode);
         self.appends.clear();
         self.markers.clear();
         self.coordinator_epoch += 1;
@@ -209,7 +210,7 @@ impl TxnHarness {
     fn send_add(&mut self, producer: (i64, i16), partitions: &[i32], version: i16) -> TxnReplyTo {
         let to = TxnReplyTo::Client(self.request());
         let partitions = partitions.iter().map(|p| topic(*p)).collect();
-        self.txn.add_partitions(self.now, to, ID, producer.0, producer.1, partitions, version);
+        self.txn.add(self.now, to, sender(ID, producer, version >= 2), partitions);
         self.drain();
         to
     }
@@ -235,7 +236,7 @@ impl TxnHarness {
 
     fn send_end(&mut self, producer: (i64, i16), decision: TxnDecision, v5: bool) -> RequestId {
         let to = self.request();
-        self.txn.end_txn(self.now, to, ID, producer.0, producer.1, decision, v5);
+        self.txn.end(self.now, to, sender(ID, producer, v5), decision);
         self.drain();
         to
     }
@@ -323,4 +324,9 @@ impl TxnHarness {
             })
             .collect()
     }
+}
+
+fn sender(id: &str, producer: (ProducerId, ProducerEpoch), is_v2: bool) -> TxnProducer<'_> {
+    let protocol = if is_v2 { TxnProtocol::V2 } else { TxnProtocol::Classic };
+    TxnProducer::new(id, producer.0, producer.1, protocol)
 }

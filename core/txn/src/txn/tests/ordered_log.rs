@@ -16,7 +16,7 @@ fn with_open_transaction() -> (TxnHarness, (i64, i16)) {
 const LEADER: TxnReplyTo = TxnReplyTo::Verify(VerifyId(7));
 
 fn add_for_leader(harness: &mut TxnHarness, producer: (i64, i16)) {
-    harness.txn.add_partitions(harness.now, LEADER, ID, producer.0, producer.1, vec![topic(2)], 2);
+    harness.txn.add(harness.now, LEADER, sender(ID, producer, true), vec![topic(2)]);
 }
 
 fn poll_append(harness: &mut TxnHarness) -> AppendId {
@@ -68,7 +68,7 @@ fn rejected_addition_is_not_reported_as_a_success() {
 #[test]
 fn rejected_marker_stops_the_completion_until_the_decision_is_durable() {
     let (mut harness, producer) = with_open_transaction();
-    harness.txn.end_txn(harness.now, RequestId(99), ID, producer.0, producer.1, Commit, true);
+    harness.txn.end(harness.now, RequestId(99), sender(ID, producer, true), Commit);
     let decision = poll_append(&mut harness);
     let Some(TxnEffect::Marker { token, .. }) = harness.txn.poll_effect() else { panic!() };
     harness.txn.marker_completed(harness.now, token, MarkerOutcome::Retry);

@@ -10,7 +10,6 @@ use tokio_postgres::config::{ChannelBinding, SslMode};
 use verdict_transport::config_error::InvalidConfig;
 use verdict_transport::tls::ServerCheck;
 
-const SCHEMES: [&str; 2] = ["postgres://", "postgresql://"];
 const DEFAULT_PORT: u16 = 5432;
 /// Half of the default lease, so that a host that is switched off does not end it.
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -148,17 +147,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Returns whether the address of a bucket names a PostgreSQL database.
-#[must_use]
-pub fn is_database_url(bucket: &str) -> bool {
-    SCHEMES.iter().any(|scheme| bucket.starts_with(scheme))
-}
-
 /// Returns a URL without its password and options, or `None` if it is no well-formed URL of a database.
 pub(in crate::cluster) fn name_of(url: &str) -> Option<String> {
-    if !is_database_url(url) {
-        return None;
-    }
     let Parts { scheme, user, hosts, path, .. } = Parts::split(url).ok()?;
     let separator = if user.is_empty() { "" } else { "@" };
     Some(format!("{scheme}://{user}{separator}{hosts}/{path}"))
@@ -320,7 +310,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::cluster::without_password;
+    use crate::cluster::BucketAddress;
 
     fn parse(url: &str) -> Result<DatabaseUrl, InvalidUrl> {
         DatabaseUrl::parse(url, |_| None)
@@ -389,9 +379,8 @@ mod tests {
         for url in
             ["postgres://u:a-password=1@h/db", "postgres://u@h/db?application_name=a@b&password=c"]
         {
-            assert_eq!(without_password(url), "postgres://u@h/db");
+            assert_eq!(BucketAddress::name_of(url), "postgres://u@h/db");
         }
-        assert_eq!(without_password("postgress://u:secret@h/db"), "postgress://…");
     }
 
     proptest! {
@@ -410,7 +399,7 @@ mod tests {
                     Err(InvalidUrl::Malformed) => String::new(),
                     Err(error) => error.to_string(),
                 };
-                let shown = shown + &without_password(&url);
+                let shown = shown + &BucketAddress::name_of(&url);
                 prop_assert!(!shown.contains('S'), "{url}: {shown}");
             }
         }

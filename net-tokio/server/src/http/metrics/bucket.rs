@@ -24,12 +24,6 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &BucketMetrics) {
          partitions.";
     let joined = u8::from(metrics.has_joined());
     out.single("verdict_cluster_joined", "gauge", help, joined);
-    out.single(
-        "verdict_cluster_member",
-        "gauge",
-        "Deprecated: use verdict_cluster_joined.",
-        joined,
-    );
     let help = "The format of the bucket, or 0 until the broker has read its metadata.";
     out.single("verdict_bucket_format", "gauge", help, metrics.format());
     let lag = metrics.lag();
@@ -119,7 +113,6 @@ mod tests {
         let text = text(&metrics);
         for line in [
             "verdict_cluster_joined 0",
-            "verdict_cluster_member 0",
             "verdict_bucket_cost_dollars_total 0.0000104",
             "verdict_bucket_operations_total{operation=\"create\",result=\"done\"} 1",
             "verdict_bucket_operations_total{operation=\"create\",result=\"exists\"} 1",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use verdict_core::node::{BrokerMetrics, TopicTraffic};
-use verdict_manual_tables::{check, former_name, table};
+use verdict_manual_tables::{check, table};
 
 use super::*;
 use crate::metrics::storage::StorageHealth;
@@ -66,17 +66,11 @@ fn section(name: &str) -> &'static str {
 #[test]
 fn manual_lists_every_metric() {
     let mut sections = std::collections::BTreeMap::<&str, Vec<[String; 3]>>::new();
-    let mut former_names = Vec::new();
     for Metric { names, kind, help } in all_metrics() {
-        if let Some(current) = help.strip_prefix("Deprecated: use ") {
-            former_names.push(former_name(current.trim_end_matches('.'), &names[0]));
-            continue;
-        }
         let row = [format!("`{}`", names.join("`, `")), kind, help];
         sections.entry(section(&names[0])).or_default().push(row);
     }
     for (name, rows) in sections {
         check("metrics.md", name, &table(["metric", "type", "description"], rows));
     }
-    check("compatibility.md", "former metrics", &former_names.join(", "));
 }

@@ -1,7 +1,7 @@
 //! Linearizable and non-linearizable histories of one transactional id.
 
 use crate::history::{Event, History, TxnRequestKind};
-use crate::oracles::check_history;
+use crate::oracles::tests::check_history;
 
 const TIMEOUT_MS: i32 = 3_000;
 

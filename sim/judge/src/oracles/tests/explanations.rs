@@ -3,14 +3,11 @@
 use super::*;
 use crate::history::TxnRequestKind;
 
-/// Asserts that every violation keeps its first line, states its invariant and shows a few events.
+/// Asserts that every violation states its invariant and shows a few events.
 #[track_caller]
 pub(super) fn assert_explained(history: &History) {
-    let (brief, explained) = (check_history(history), explain_history(history));
-    assert_eq!(brief.len(), explained.len());
-    for (brief, explained) in brief.iter().zip(&explained) {
+    for explained in assess_history(history).violations {
         println!("{explained}");
-        assert_eq!((brief.oracle, brief.what.as_str()), (explained.oracle, explained.summary()));
         assert!(explained.what.contains(INVARIANT_LABEL), "{explained}");
         let events = explained.what.lines().skip_while(|line| *line != "  events:").skip(1);
         // A scripted check lists its own requests instead.
@@ -24,7 +21,11 @@ pub(super) fn assert_explained(history: &History) {
 }
 
 fn first_violation(builder: &HistoryBuilder) -> Violation {
-    explain_history(&builder.history).into_iter().next().expect("the history has a violation")
+    assess_history(&builder.history)
+        .violations
+        .into_iter()
+        .next()
+        .expect("the history has a violation")
 }
 
 fn lost_record(app: u64) -> HistoryBuilder {

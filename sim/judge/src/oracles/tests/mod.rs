@@ -771,3 +771,8 @@ fn o6_reports_list_offsets_past_open_transaction() {
 fn o1_reports_list_offsets_below_acknowledged_offset() {
     listed(false, 0).assert_violates(1);
 }
+
+/// Returns the violations of a history, each described in one line.
+pub(super) fn check_history(history: &History) -> Vec<Violation> {
+    assess_history(history).violations.into_iter().map(Violation::brief).collect()
+}

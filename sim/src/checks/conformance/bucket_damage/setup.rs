@@ -101,7 +101,7 @@ impl Setup {
         apply: bool,
     ) -> CheckResult<RepairReport> {
         let now_ms = self.wall_ms() + 50_000;
-        maintenance::repair_at(&mut self.tool_io(bucket), apply, now_ms, &mut |_| {})
+        maintenance::repair(&mut self.tool_io(bucket), apply, now_ms, &mut |_| {})
             .map_err(|error| failure(&error))
     }
 }

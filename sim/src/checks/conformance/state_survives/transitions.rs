@@ -265,7 +265,7 @@ pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
         zeroed_bytes > 0
     });
     let now_ms = run.broker.now.wall_ms;
-    let report = maintenance::repair_at(&mut |op| files.perform(op), true, now_ms, &mut |_| {});
+    let report = maintenance::repair(&mut |op| files.perform(op), true, now_ms, &mut |_| {});
     check_eq("unrepairable damage", report.map_err(failure)?.unrepairable.last(), None)?;
     restart(run, Stored::Directory(files))?;
     let after = describe::metadata(run)?;
@@ -278,14 +278,14 @@ pub(super) fn check_lost_journal(run: &mut Run<'_>) -> CheckResult {
 fn repair(mut stored: Stored, now_ms: i64) -> CheckResult<Stored> {
     let report = match &mut stored {
         Stored::Directory(files) => {
-            maintenance::repair_at(&mut |op| files.perform(op), true, now_ms, &mut |_| {})
+            maintenance::repair(&mut |op| files.perform(op), true, now_ms, &mut |_| {})
                 .map_err(failure)?
         }
         Stored::Bucket(bucket) => {
             cluster::maintenance::erase_credentials(&mut |op| Ok(bucket.perform(op)), true)
                 .map_err(failure)?;
             let perform = &mut |op| Ok(bucket.perform(op));
-            cluster::maintenance::repair_at(perform, true, now_ms, &mut |_| {}).map_err(failure)?
+            cluster::maintenance::repair(perform, true, now_ms, &mut |_| {}).map_err(failure)?
         }
     };
     check_eq("damage in an intact store", report.damage.first(), None)?;

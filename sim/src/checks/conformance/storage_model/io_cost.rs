@@ -39,7 +39,7 @@ impl StoreHarness<'_> {
         let audit = &self.incarnation.io_audit;
         let rolls = active.size() + size > self.segment_bytes.into()
             || (first.header.max_timestamp >= 0 && age_ms > limit_ms);
-        let is_direct = size >= config.place_bytes_min;
+        let is_direct = size >= config.direct_write_bytes_min;
         let is_journaled = audit.journal_bytes >= FRAME_HEADER + JOURNAL_ENTRY_OVERHEAD + size;
         check_eq("whether the batch was written to the journal", is_journaled, !is_direct)?;
         let is_cached = size + CACHE_ENTRY_OVERHEAD <= config.cache_bytes;
@@ -114,7 +114,7 @@ impl StoreHarness<'_> {
         let Some((id, log)) = self.any_log() else { return Ok(()) };
         let config = self.config;
         check_eq("maximum turn size", self.store.max_turn_bytes(), config.journal_bytes)?;
-        if config.place_bytes_min < u64::MAX || config.journal_bytes > 4_000 {
+        if config.direct_write_bytes_min < u64::MAX || config.journal_bytes > 4_000 {
             return Ok(());
         }
         // The last checkpoint may have started before the last turn.

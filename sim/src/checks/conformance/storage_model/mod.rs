@@ -41,12 +41,12 @@ fn draw(env: &mut Env) -> CheckResult<StoreHarness<'_>> {
         scan_chunk_bytes: of(&[1 << 20, 250, 400]) as u32,
         write_behind_bytes: of(&[0, 200, 1_000]),
         sync_files_max: of(&[100, 1, 4]) as usize,
-        place_bytes_min: of(&[u64::MAX, u64::MAX, 0, 200, 300]),
+        direct_write_bytes_min: of(&[u64::MAX, u64::MAX, 0, 200, 300]),
         unread_bytes_min: of(&[1, 200, 300]),
         ..StoreConfig::default()
     };
     if config.durability == Durability::Fsync {
-        config.place_bytes_min = u64::MAX;
+        config.direct_write_bytes_min = u64::MAX;
     }
     let segment_bytes = UNIT * of(&[6, 4, 10]) as u32;
     let mut harness = StoreHarness::new(env, config, SimDisk::default());
@@ -130,7 +130,7 @@ pub(super) fn without_checkpoints(env: &mut Env) -> CheckResult {
     harness.await_recovery()?;
     harness.check_idle()?;
     // With `os`, a directly written batch that is missing looks like a power loss.
-    let writes_directly = harness.config.place_bytes_min < u64::MAX;
+    let writes_directly = harness.config.direct_write_bytes_min < u64::MAX;
     if harness.env.exempts(Exemption::UndetectableDamage, writes_directly) {
         return Ok(());
     }
@@ -176,7 +176,7 @@ fn torn_headers(env: &mut Env) -> CheckResult {
 /// of the next incarnation often ends exactly where a stale frame begins. Recovery must ignore the
 /// stale frame.
 pub(super) fn lost_frames(env: &mut Env) -> CheckResult {
-    if env.choices.below(Label::Later, 2) == 1 {
+    if env.choices.below(Label::RestartConfig, 2) == 1 {
         return torn_headers(env);
     }
     let durability = Durability::Os;

@@ -173,7 +173,7 @@ impl StoreHarness<'_> {
     pub(super) fn restart_without_checkpoint(&mut self) -> CheckResult<bool> {
         // Only a checkpoint distinguishes a committed batch from one that was written directly to
         // its segment without its turn being persisted.
-        while self.config.place_bytes_min < u64::MAX
+        while self.config.direct_write_bytes_min < u64::MAX
             && self.store.turns().0 > self.store.turns().1
             && self.step()?
         {}
@@ -183,8 +183,8 @@ impl StoreHarness<'_> {
         let may_have_holes = loses_power
             || !self.cleaned.is_empty()
             || self.model.persisted.values().any(|log| log.start > 0);
-        let may_fail =
-            self.store.is_cleaning() || (self.config.place_bytes_min < u64::MAX && may_have_holes);
+        let may_fail = self.store.is_cleaning()
+            || (self.config.direct_write_bytes_min < u64::MAX && may_have_holes);
         self.crash(loses_power);
         self.lose_checkpoints();
         self.drain()?;

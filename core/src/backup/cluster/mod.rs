@@ -155,7 +155,7 @@ impl<'a, 'io> ClusterCopier<'a, 'io> {
                 attempt.files.push(add_object(writer, key, bytes.clone())?);
                 writer.advance(bytes.len() as u64);
             }
-            // In format 1, a log state is part of a segment.
+            // A log state can share its object with segments.
             attempt.files.order_by(|one, other| one.path.cmp(&other.path));
             attempt.files.dedup_by(|one, other| one.path == other.path);
         }

@@ -65,9 +65,11 @@ fn shortfalls(all: &[Results]) -> Vec<String> {
         // With a bucket, a decision usually shares a PUT with its completion, so the range of those
         // worlds has fewer recoveries than the others.
         require("recover from PrepareCommit", account.percent(account.recoveries.runs), 25);
-        require("fence a zombie member", account.percent(account.fenced_members.runs), 15);
+        // In a thousand worlds, chance alone moves this share by two points.
+        require("fence a zombie member", account.percent(account.fenced_members.runs), 12);
         total.add(account);
     }
+    require("fence a zombie member", total.percent(total.fenced_members.runs), 15);
     require("recover from PrepareCommit", total.percent(total.recoveries.runs), 30);
     for (index, least) in CHECKED_PERCENT_MIN.into_iter().enumerate() {
         let runs = total.checked.get(index).copied().unwrap_or(0);

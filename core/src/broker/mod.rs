@@ -188,6 +188,7 @@ impl<A> Broker<A> {
         broker.store.set_index_limit(limits.index_bytes);
         broker.txn.set_step_items(limits.step_items.get());
         broker.group.set_step_items(limits.step_items.get());
+        broker.cluster.peers.step_items = Some(limits.step_items);
         let process = IdGenerator::new(broker.config.entropy.rotate_left(64)).next_id().0 as u64;
         broker.cluster.peers.process = process ^ u64::from(broker.config.node_id.cast_unsigned());
         broker.update_log_order();

@@ -2,10 +2,11 @@
 //!
 //! WriteTxnMarkers is first sent as v2, which carries the transaction version so that the leader
 //! can fence strictly. A broker that does not support v2 gets v1 (KIP-1228). As in Kafka, messages
-//! queued for the same broker are batched into one request.
+//! queued for the same broker are batched into one request, but only up to a size that every broker accepts.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::num::NonZeroUsize;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::{
@@ -33,6 +34,9 @@ use crate::wire::{Request, Response};
 const ADD_PARTITIONS: i16 = 5;
 /// The maximum number of in-flight requests of one kind to one broker. Each uses a connection.
 const IN_FLIGHT_MAX: usize = 32;
+/// The markers or verified partitions in one request. A receiver charges up to 15 kB for each, and a broker
+/// with the smallest memory limit rejects a request that it charges more than 16 MiB, again on every retry.
+const BATCH_PARTITIONS_MAX: usize = 500;
 
 impl<A> Broker<A> {
     /// Sends a message to the broker that it is addressed to. Returns the message if it is for a
@@ -123,6 +127,8 @@ pub(crate) struct PeerRequests {
     pub(in crate::broker) process: u64,
     /// The [`MarkerOrigin::generation`] for each broker, if it is not 0.
     marker_generations: ChunkMap<NodeId, u64>,
+    /// A lower limit than [`BATCH_PARTITIONS_MAX`], with which a small simulation splits its requests too.
+    pub(in crate::broker) step_items: Option<NonZeroUsize>,
 }
 
 /// The contents of an in-flight inter-broker request.
@@ -187,8 +193,8 @@ impl PeerRequests {
         self.send_request(to, follower_protocol::VERSION, request, pending)
     }
 
-    /// Sends one request for the message and for the queued messages of the same kind to the same
-    /// broker. Returns `None` if the message has to wait for a free slot.
+    /// Sends one request for the message and for as many queued messages of the same kind to the same
+    /// broker as fit. Returns `None` if the message has to wait for a free slot.
     fn send(
         &mut self,
         to: NodeId,
@@ -214,6 +220,9 @@ impl PeerRequests {
             let pending = PeerRequest::Call { to, id: call.id };
             return Some(self.send_request(to, call.version, call.request, pending));
         }
+        let partitions_max =
+            self.step_items.map_or(usize::MAX, usize::from).min(BATCH_PARTITIONS_MAX);
+        let mut room = partitions_max.saturating_sub(partition_count(&message));
         let mut batch = alloc::vec![message];
         for other in messages.take_all() {
             let is_of_kind = match other {
@@ -221,9 +230,9 @@ impl PeerRequests {
                 Message::Verify(_) => !marker,
                 _ => false,
             };
-            let same = is_of_kind && destination(&other) == Some(to);
-            if same {
+            if is_of_kind && partition_count(&other) <= room && destination(&other) == Some(to) {
                 mark!(PeerRequestBatched);
+                room -= partition_count(&other);
                 batch.push(other);
             } else {
                 messages.send(other);
@@ -359,6 +368,17 @@ impl PeerRequests {
     }
 }
 
+/// Returns how much of a request a marker or a verification takes.
+fn partition_count(message: &Message) -> usize {
+    match message {
+        // A receiver charges as much for 512 bytes of an id as for a partition.
+        Message::Verify(request) => {
+            request.partitions.len().max(1) + request.transactional_id.len() / 512
+        }
+        _ => 1,
+    }
+}
+
 fn marker_written(messages: &mut MessageQueue, token: MarkerToken, result: Result<(), ErrorCode>) {
     if result == Err(ErrorCode::TransactionCoordinatorFenced) {
         mark!(MarkerFencedByCoordinatorEpoch);
@@ -440,6 +460,62 @@ fn verification_of(message: Message) -> Option<VerifyRequest> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{TxnDecision, TxnMarker};
+
+    /// Sends all queued messages to one broker, and returns the requests.
+    fn requests_for(all: impl Iterator<Item = Message>) -> Vec<Request> {
+        let meta = MetadataImage::new(Default::default(), crate::id_generator::IdGenerator::new(0));
+        let (mut peers, mut messages) = (PeerRequests::default(), MessageQueue::default());
+        messages.send_all(all);
+        let mut requests = Vec::new();
+        while let Some(message) = messages.pop() {
+            match peers.send(2, message, &mut messages, &meta, |_| Some(2), |_| 0) {
+                Some(ClusterOutput::Request { request, .. }) => requests.push(*request),
+                other => panic!("expected a request, not {other:?}"),
+            }
+        }
+        requests
+    }
+
+    #[test]
+    fn markers_are_split_into_requests_that_are_in_flight_together() {
+        let marker = TxnMarker {
+            producer_id: 7,
+            producer_epoch: 3,
+            decision: TxnDecision::Commit,
+            coordinator_epoch: 5,
+            transaction_version: 2,
+        };
+        let requests = requests_for((0..1_200).map(|partition| Message::WriteMarker {
+            to: TopicPartition::new("t", partition),
+            marker,
+            reply: MarkerReply::Coordinator(MarkerToken(partition.unsigned_abs().into())),
+        }));
+        let count = |request| match request {
+            Request::WriteTxnMarkers(data) => data.markers.len(),
+            _ => 0,
+        };
+        assert_eq!(Vec::from_iter(requests.into_iter().map(count)), [500, 500, 200]);
+    }
+
+    #[test]
+    fn verifications_are_split_by_their_partitions() {
+        let requests = requests_for([600, 300, 200, 1].into_iter().map(|partitions| {
+            Message::Verify(VerifyRequest {
+                verify: VerifyId(1),
+                transactional_id: "x".into(),
+                producer_id: 7,
+                producer_epoch: 3,
+                partitions: (0..partitions).map(|it| TopicPartition::new("t", it)).collect(),
+                add: true,
+            })
+        }));
+        let count = |request| match request {
+            Request::AddPartitionsToTxn(data) => data.transactions.len(),
+            _ => 0,
+        };
+        assert_eq!(Vec::from_iter(requests.into_iter().map(count)), [1, 2, 1]);
+    }
 
     #[test]
     fn every_rejected_marker_request_in_flight_falls_back() {

@@ -34,6 +34,8 @@ pub enum HealthProblem {
     StandbyUnavailable,
     /// The database acknowledges commits without a synchronous standby.
     SingleCopy,
+    /// A marker of a decided transaction has been failing for several leases.
+    MarkersStalled,
 }
 
 pub(crate) const fn of_writes(problem: WriteProblem) -> HealthProblem {
@@ -56,6 +58,7 @@ impl HealthProblem {
         Self::StandbyUnavailable,
         Self::MetadataStalled,
         Self::TakeoverStalled,
+        Self::MarkersStalled,
         Self::Unreachable,
         Self::PeerUnreachable,
         Self::Isolated,
@@ -75,6 +78,7 @@ impl HealthProblem {
             Self::BucketUnreachable => "bucket_unreachable",
             Self::MetadataStalled => "metadata_stalled",
             Self::TakeoverStalled => "takeover_stalled",
+            Self::MarkersStalled => "markers_stalled",
             Self::Unreachable => "unreachable",
             Self::PeerUnreachable => "peer_unreachable",
             Self::Isolated => "isolated",
@@ -105,6 +109,9 @@ impl HealthProblem {
             Self::MetadataStalled => "the broker cannot write the cluster metadata to the bucket",
             Self::TakeoverStalled => {
                 "the broker cannot read the logs of its new partitions from the bucket"
+            }
+            Self::MarkersStalled => {
+                "the markers of a decided transaction keep failing, so read_committed consumers cannot advance"
             }
             Self::Unreachable => "another broker cannot reach this broker's advertised address",
             Self::PeerUnreachable => "this broker cannot reach another broker",

@@ -464,6 +464,8 @@ impl<'a> NodeView<'a> {
     /// Returns the node's health as of its last input.
     #[must_use]
     pub fn health(&self) -> Health {
+        // Markers also fail during a failover, which takes little more than one lease.
+        const MARKER_STALL_LEASES: u64 = 4;
         let store = &self.broker.store;
         let has_damage = store.damage().since(0).any(|it| it.impact.needs_operator());
         let mut health = Health::default();
@@ -472,6 +474,10 @@ impl<'a> NodeView<'a> {
         }
         health.set(HealthProblem::CorruptData, has_damage);
         health.set(HealthProblem::StateLimit, self.broker.is_rejecting_state());
+        let stalled_ms = MARKER_STALL_LEASES * self.broker.config.verdict_lease_ms;
+        let is_stalled = |since| self.broker.now.at.ms_since(since) >= stalled_ms;
+        let failing_since = self.broker.txn.markers_failing_since();
+        health.set(HealthProblem::MarkersStalled, failing_since.is_some_and(is_stalled));
         health.is_ready = health.is_live();
         if let Some(cluster) = self.cluster {
             cluster.report_health(&mut health);

@@ -20,6 +20,7 @@ use crate::cluster::{
     PartitionLeader, PeerError, PeerRequestId, PlacedTopic, SharedChange,
 };
 use crate::config::BrokerConfig;
+use crate::health::HealthProblem;
 use crate::io::{FileError, Input, RequestId};
 use crate::node::testing::{FailingOps, TestNode};
 use crate::types::{
@@ -42,6 +43,8 @@ struct TwoBrokers {
     resigned: Vec<PartitionId>,
     /// Whether inter-broker WriteTxnMarkers requests are dropped.
     drops_markers: bool,
+    /// Whether their connections are closed instead.
+    closes_markers: bool,
 }
 
 const fn id(topic: u128) -> PartitionId {
@@ -78,6 +81,7 @@ impl TwoBrokers {
             sent: Vec::new(),
             resigned: Vec::new(),
             drops_markers: false,
+            closes_markers: false,
         };
         for at in [0, 1] {
             pair.send_placement(at);
@@ -175,7 +179,9 @@ impl TwoBrokers {
                 if name == "markers" && self.drops_markers {
                     return;
                 }
-                if name == "markers" && version >= 2 && self.legacy_brokers.contains(&to) {
+                if name == "markers" && self.closes_markers {
+                    ClusterInput::Answer { id, result: Err(PeerError::Disconnected) }
+                } else if name == "markers" && version >= 2 && self.legacy_brokers.contains(&to) {
                     let result = Err(PeerError::UnsupportedVersion);
                     ClusterInput::Answer { id, result }
                 } else {
@@ -259,6 +265,28 @@ fn transaction_commits_in_a_partition_led_by_another_broker() {
     assert_eq!(pair.log(RECORDS).len(), 2, "the record and its marker");
     assert!(pair.log(RECORDS)[1].header().is_control());
     assert_eq!(pair.sent, [(1, 5, "partitions"), (2, 2, "markers")]);
+}
+
+#[test]
+fn markers_that_fail_for_four_leases_are_a_health_problem_until_they_are_written() {
+    let mut pair = TwoBrokers::start();
+    let producer = pair.init(1);
+    assert_eq!(pair.write(2, producer, 0), (0, 0));
+    pair.closes_markers = true;
+    assert_eq!(pair.end(1, producer), 0);
+    let is_stalled_after = |pair: &mut TwoBrokers, seconds| {
+        for _ in 0..seconds {
+            pair.brokers[0].pass_ms(1_000);
+            pair.run_until_idle();
+        }
+        let health = pair.brokers[0].inner.view().health();
+        assert!(health.is_ready());
+        health.has(HealthProblem::MarkersStalled)
+    };
+    assert!(!is_stalled_after(&mut pair, 23));
+    assert!(is_stalled_after(&mut pair, 2));
+    pair.closes_markers = false;
+    assert!(!is_stalled_after(&mut pair, 2));
 }
 
 #[test]

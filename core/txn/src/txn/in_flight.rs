@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::{AppendId, MarkerToken, TransactionalId, TxnReply, TxnReplyTo};
+use crate::time::Timestamp;
 use crate::types::RequestId;
 use crate::types::TopicPartition;
 
@@ -70,6 +71,8 @@ pub(crate) struct MarkerTask {
     pub(crate) id: TransactionalId,
     pub(crate) to: TopicPartition,
     pub(crate) attempts: u32,
+    /// The time at which the first attempt failed.
+    pub(crate) failing_since: Option<Timestamp>,
 }
 
 /// A scheduled retry.

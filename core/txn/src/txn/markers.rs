@@ -16,7 +16,7 @@ use super::{AppendId, MarkerToken, TransactionalId, TxnCoordinator, TxnEffect};
 use crate::invariants::impossible;
 use crate::mark;
 use crate::partition::AppendError;
-use crate::time::Now;
+use crate::time::{Now, Timestamp};
 use crate::types::{TopicPartition, TxnMarker};
 #[cfg(feature = "protocol")]
 use kacrab_protocol::generated::ErrorCode;
@@ -89,7 +89,13 @@ impl TxnCoordinator {
         let targets: Vec<TopicPartition> = entry.metadata.partitions.iter().cloned().collect();
         let mut outstanding = ChunkMap::new();
         for to in &targets {
-            let task = MarkerTask { partition, id: id.clone(), to: to.clone(), attempts: 0 };
+            let task = MarkerTask {
+                partition,
+                id: id.clone(),
+                to: to.clone(),
+                attempts: 0,
+                failing_since: None,
+            };
             outstanding.insert(to.clone(), self.add_marker(task));
         }
         if let Some(pending) = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(id)) {
@@ -142,8 +148,9 @@ impl TxnCoordinator {
             MarkerOutcome::Done => self.marker_written(&task),
             MarkerOutcome::Retry => {
                 mark!(TxnMarkerRetry);
-                let attempts = task.attempts;
-                self.retry_marker(now, MarkerTask { attempts: attempts.saturating_add(1), ..task });
+                let attempts = task.attempts.saturating_add(1);
+                let failing_since = task.failing_since.or(Some(now.at));
+                self.retry_marker(now, MarkerTask { attempts, failing_since, ..task });
             }
             MarkerOutcome::GiveUp => {
                 // This happens only if a newer coordinator exists, so never on a standalone node.
@@ -179,12 +186,24 @@ impl TxnCoordinator {
         );
     }
 
+    /// Returns the time since which an outstanding marker has been failing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn markers_failing_since(&self) -> Option<Timestamp> {
+        self.markers.get(&self.longest_failing?)?.failing_since
+    }
+
     fn retry_marker(&mut self, now: Now, task: MarkerTask) {
         let partition = task.partition;
         let id = task.id.clone();
         let to = task.to.clone();
         let attempts = task.attempts;
+        let is_longest =
+            self.markers_failing_since().is_none_or(|at| task.failing_since < Some(at));
         let token = self.add_marker(task);
+        if is_longest {
+            self.longest_failing = Some(token);
+        }
         let pending = self.shards.get_mut(&partition).and_then(|s| s.pending_mut(&id));
         if let Some(Some(PendingTransition::Markers { owed: outstanding, .. })) = pending {
             outstanding.insert(to, token);

@@ -204,6 +204,8 @@ pub struct TxnCoordinator {
     effects: VecDeque<TxnEffect>,
     appends: ChunkMap<AppendId, InFlightTxnAppend>,
     markers: ChunkMap<MarkerToken, MarkerTask>,
+    /// The marker that has been failing the longest. Once it ends, the next failure names another.
+    longest_failing: Option<MarkerToken>,
     timers: ChunkSet<(Timestamp, RetryTimer)>,
     abort_sweep_at: Option<Timestamp>,
     expiry_sweep_at: Option<Timestamp>,
@@ -228,6 +230,7 @@ impl TxnCoordinator {
             effects: VecDeque::new(),
             appends: ChunkMap::new(),
             markers: ChunkMap::new(),
+            longest_failing: None,
             timers: ChunkSet::new(),
             abort_sweep_at: None,
             expiry_sweep_at: None,

@@ -17,7 +17,7 @@ groups:
       - alert: VerdictBrokerCannotServe
         expr: >-
           verdict_health_problem{$SELECTOR,
-          cause=~"storage_failed|disk_failing|bucket_unreachable|standby_unavailable|metadata_stalled|takeover_stalled"} > 0
+          cause=~"storage_failed|disk_failing|bucket_unreachable|standby_unavailable|metadata_stalled|takeover_stalled|markers_stalled"} > 0
         labels: {severity: critical}
         annotations:
           summary: The broker {{ $labels.pod }} cannot serve its partitions because of {{ $labels.cause }}.

@@ -246,7 +246,7 @@ impl ApiBroker {
                 &self.api.origin(context),
                 "transactional_id_expired",
                 transactional_id = &*expired,
-                "expired an idle transactional id early to admit a new one; its fenced producers can initialize again"
+                "expired an idle transactional id early to admit a new one"
             );
         }
         if !has_room {

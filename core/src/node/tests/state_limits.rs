@@ -115,6 +115,22 @@ fn new_transactional_id_replaces_the_one_that_has_been_idle_the_longest() {
 }
 
 #[test]
+fn id_whose_producer_was_replaced_does_not_expire_early() {
+    for version in [0, 2] {
+        let mut node = TestNode::open_with(|config| config.transaction_version = version);
+        node.init("replaced").unwrap();
+        node.init("replaced").unwrap();
+        node.pass_ms(1_000);
+        node.init("single").unwrap();
+        let mut node = node.restart();
+        node.limit(StateKind::TransactionalIds);
+        node.pass_ms(3_600_000);
+        node.init("second").unwrap();
+        assert_eq!(node.init("third"), Err(POLICY_VIOLATION));
+    }
+}
+
+#[test]
 fn open_transaction_does_not_expire_for_a_new_transactional_id() {
     let mut node = with_producers(0);
     let producer = node.init("old").unwrap();

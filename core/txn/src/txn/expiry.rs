@@ -31,7 +31,8 @@ impl TxnCoordinator {
         let mut expired: Vec<(i32, Vec<TransactionalId>)> = Vec::new();
         for (partition, shard) in self.shards.iter().filter(|(_, shard)| shard.has_idle()) {
             let ids = shard
-                .idle_since(bound_ms)
+                .idle_since(bound_ms, false)
+                .chain(shard.idle_since(bound_ms, true))
                 .filter(|id| shard.get(id).is_some_and(|entry| entry.pending.is_none()));
             let ids: Vec<_> = ids.take(left).map(Arc::clone).collect();
             left -= ids.len();
@@ -61,6 +62,8 @@ impl TxnCoordinator {
 
     /// Expires the ids that have been idle the longest, and at least for `idle_ms_min`, until they free the
     /// memory of a new one. Adds them to `expired`, and returns whether there were enough.
+    ///
+    /// An id whose producer has been replaced stays, because the fenced instance could initialize it again.
     #[doc(hidden)]
     pub fn expire_for_new_id(
         &mut self,
@@ -75,7 +78,7 @@ impl TxnCoordinator {
             let shards = self.shards.iter().filter(|(_, shard)| shard.has_idle());
             let oldest = shards.filter_map(|(partition, shard)| {
                 let mut entries =
-                    shard.idle_since(bound_ms).filter_map(|id| Some((id, shard.get(id)?)));
+                    shard.idle_since(bound_ms, false).filter_map(|id| Some((id, shard.get(id)?)));
                 let (id, entry) = entries.find(|(_, entry)| entry.pending.is_none())?;
                 Some((entry.metadata.last_update_ms, *partition, id))
             });

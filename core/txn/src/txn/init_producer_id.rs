@@ -155,7 +155,11 @@ impl TxnCoordinator {
         if entry.pending.is_some() {
             return Err(TxnError::ConcurrentTransactions);
         }
-        let metadata = entry.metadata.clone();
+        let mut metadata = entry.metadata.clone();
+        // Only an entry that has no record yet lacks a previous producer id and has the epoch before the first.
+        let is_new = metadata.previous_producer_id == NO_PRODUCER_ID
+            && metadata.producer_epoch == self.first_epoch - 1;
+        metadata.was_replaced |= options.expected.is_none() && !is_new;
         if options.expected.is_some_and(|producer| !may_resume(&metadata, producer)) {
             return Err(TxnError::ProducerFenced);
         }

@@ -74,6 +74,8 @@ pub(crate) struct TransactionMetadata {
     pub(crate) client_version: i16,
     /// Whether the coordinator itself aborted the last transaction.
     pub(crate) aborted_by_coordinator: bool,
+    /// Whether a second instance has ever initialized the id, so that a fenced one may still be running.
+    pub(crate) was_replaced: bool,
 }
 
 impl TransactionMetadata {
@@ -93,6 +95,7 @@ impl TransactionMetadata {
             last_update_ms: now_ms,
             client_version: 0,
             aborted_by_coordinator: false,
+            was_replaced: false,
         }
     }
 
@@ -345,6 +348,7 @@ impl TransactionMetadata {
             last_update_ms: now_ms,
             client_version: self.client_version,
             aborted_by_coordinator: self.aborted_by_coordinator,
+            was_replaced: self.was_replaced,
         }
     }
 

@@ -11,7 +11,7 @@
 //! next_producer_id, 2 client_transaction_version, 3 next_producer_epoch (KIP-939: in Kafka's
 //! schema, never written by 4.4.0). A null value is a tombstone.
 //!
-//! Verdict adds the tags [`LAST_EPOCH_TAG`] and [`ABORTED_TAG`], which Kafka ignores
+//! Verdict adds the tags [`LAST_EPOCH_TAG`], [`ABORTED_TAG`] and [`REPLACED_TAG`], which Kafka ignores
 //! (docs/decisions/0016).
 
 use alloc::sync::Arc;
@@ -31,6 +31,8 @@ use crate::types::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition}
 const LAST_EPOCH_TAG: u32 = 1_000;
 /// An empty tag whose presence means that the coordinator aborted the transaction.
 const ABORTED_TAG: u32 = 1_001;
+/// An empty tag whose presence means that a second instance has initialized the id.
+const REPLACED_TAG: u32 = 1_002;
 
 /// An error decoding a record of `__transaction_state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -66,14 +68,18 @@ pub fn decode_key(key: &Bytes) -> Result<Arc<str>, TxnRecordError> {
 }
 
 /// Encodes metadata in the format for the cluster's transaction.version. A kept transaction, a
-/// rotated producer id, and the fact that a decision bumped the epoch can only be stored in tagged
+/// rotated producer id, a replaced instance and the fact that a decision bumped the epoch can only be stored in tagged
 /// fields, so such records use value version 1 even at transaction.version 0.
 pub(crate) fn encode_value(metadata: &TransactionMetadata, transaction_version: i16) -> Bytes {
     let has_next = metadata.next_producer_id != NO_PRODUCER_ID;
     // Otherwise the retry of EndTxn would look like the request of a fenced producer.
     let has_bumped = metadata.client_version == TV2
         && !matches!(metadata.state, TxnState::Empty | TxnState::Ongoing);
-    let flexible = transaction_version >= 1 || metadata.is_kept() || has_next || has_bumped;
+    let flexible = transaction_version >= 1
+        || metadata.is_kept()
+        || has_next
+        || has_bumped
+        || metadata.was_replaced;
     let mut out = BytesMut::with_capacity(64);
     out.put_i16(i16::from(flexible));
     out.put_i64(metadata.producer_id);
@@ -127,7 +133,9 @@ fn put_tags(out: &mut BytesMut, metadata: &TransactionMetadata) {
     let kept = metadata.is_kept();
     let last = metadata.last_producer_epoch != NO_PRODUCER_EPOCH;
     let aborted = metadata.aborted_by_coordinator;
-    let count = [previous, next, client, kept, last, aborted].into_iter().map(u8::from).sum();
+    let replaced = metadata.was_replaced;
+    let count =
+        [previous, next, client, kept, last, aborted, replaced].into_iter().map(u8::from).sum();
     out.put_u8(count);
     if previous {
         out.put_slice(&[0, 8]);
@@ -152,6 +160,10 @@ fn put_tags(out: &mut BytesMut, metadata: &TransactionMetadata) {
     }
     if aborted {
         put_uvarint(out, ABORTED_TAG);
+        out.put_u8(0);
+    }
+    if replaced {
+        put_uvarint(out, REPLACED_TAG);
         out.put_u8(0);
     }
 }
@@ -192,6 +204,7 @@ pub(crate) fn decode_value(value: &Bytes) -> Result<TransactionMetadata, TxnReco
         last_update_ms,
         client_version: 0,
         aborted_by_coordinator: false,
+        was_replaced: false,
     };
     if flexible {
         read_tags(&mut reader, &mut metadata).map_err(corrupt)?;
@@ -249,6 +262,7 @@ fn read_tags(
             3 => metadata.next_producer_epoch = field.i16()?,
             LAST_EPOCH_TAG => metadata.last_producer_epoch = field.i16()?,
             ABORTED_TAG => metadata.aborted_by_coordinator = true,
+            REPLACED_TAG => metadata.was_replaced = true,
             // Ignore tags from newer Kafka versions.
             _ => {}
         }

@@ -88,8 +88,8 @@ pub(crate) struct TxnShard {
     /// Open transactions ordered by deadline. Deadlines are in ms of the monotonic clock, because
     /// the wall clock may jump.
     deadlines: ChunkSet<(u64, Arc<str>)>,
-    /// Ids that may expire, ordered by last update.
-    idle: ChunkSet<(i64, Arc<str>)>,
+    /// Ids that may expire, ordered by last update: those that have had one instance, and the others.
+    idle: [ChunkSet<(i64, Arc<str>)>; 2],
     /// The ids that have a partition of each topic. A removed partition counts until the id's next
     /// transition.
     by_topic: ChunkSet<(TopicName, Arc<str>)>,
@@ -106,7 +106,7 @@ impl TxnShard {
             entries: ChunkMap::new(),
             id_bytes: 0,
             deadlines: ChunkSet::new(),
-            idle: ChunkSet::new(),
+            idle: Default::default(),
             by_topic: ChunkSet::new(),
         }
     }
@@ -135,7 +135,11 @@ impl TxnShard {
 
     /// Returns the number of ids that have an open transaction.
     pub(super) fn open_count(&self) -> usize {
-        self.entries.len() - self.idle.len()
+        self.entries.len() - self.idle_count()
+    }
+
+    fn idle_count(&self) -> usize {
+        self.idle[0].len() + self.idle[1].len()
     }
 
     /// Inserts or replaces an id's metadata. Any pending transition is kept.
@@ -156,7 +160,8 @@ impl TxnShard {
             self.deadlines.insert((due_ms, id.clone()));
         }
         if metadata.state.expires() {
-            self.idle.insert((metadata.last_update_ms, id.clone()));
+            self.idle[usize::from(metadata.was_replaced)]
+                .insert((metadata.last_update_ms, id.clone()));
         }
         match self.entries.get_mut(id) {
             Some(entry) => {
@@ -193,7 +198,8 @@ impl TxnShard {
             self.deadlines.remove(&(due_ms, id.clone()));
         }
         if entry.metadata.state.expires() {
-            self.idle.remove(&(entry.metadata.last_update_ms, id.clone()));
+            self.idle[usize::from(entry.metadata.was_replaced)]
+                .remove(&(entry.metadata.last_update_ms, id.clone()));
         }
     }
 
@@ -266,9 +272,15 @@ impl TxnShard {
         self.deadlines.iter().take_while(move |(due, _)| *due < at.as_ms()).map(|(_, id)| id)
     }
 
-    /// Iterates over the idle ids last updated at or before `bound_ms`, oldest first.
-    pub(crate) fn idle_since(&self, bound_ms: i64) -> impl Iterator<Item = &Arc<str>> {
-        self.idle.iter().take_while(move |(at, _)| *at <= bound_ms).map(|(_, id)| id)
+    /// Iterates over the idle ids last updated at or before `bound_ms`, oldest first. It selects those whose
+    /// producer has been replaced, or the others.
+    pub(crate) fn idle_since(
+        &self,
+        bound_ms: i64,
+        was_replaced: bool,
+    ) -> impl Iterator<Item = &Arc<str>> {
+        let idle = self.idle[usize::from(was_replaced)].iter();
+        idle.take_while(move |(at, _)| *at <= bound_ms).map(|(_, id)| id)
     }
 
     pub(crate) fn has_deadlines(&self) -> bool {
@@ -276,7 +288,7 @@ impl TxnShard {
     }
 
     pub(crate) fn has_idle(&self) -> bool {
-        !self.loading && !self.idle.is_empty()
+        !self.loading && self.idle_count() > 0
     }
 
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
@@ -286,7 +298,7 @@ impl TxnShard {
         work.add("transactional ids with a pending transition", pending.count());
         work.add(
             "stale entries in the index of idle transactional ids",
-            self.idle.len().saturating_sub(self.entries.len()),
+            self.idle_count().saturating_sub(self.entries.len()),
         );
     }
 
@@ -307,7 +319,8 @@ impl TxnShard {
             }
             if metadata.state.expires() {
                 assert!(
-                    self.idle.contains(&(metadata.last_update_ms, id.clone())),
+                    self.idle[usize::from(metadata.was_replaced)]
+                        .contains(&(metadata.last_update_ms, id.clone())),
                     "{id} never expires"
                 );
                 idle += 1;
@@ -320,7 +333,7 @@ impl TxnShard {
         }
         assert_eq!(self.by_topic.len(), topics, "the index of topics has stale entries");
         assert_eq!(self.deadlines.len(), deadlines, "the index of deadlines has stale entries");
-        assert_eq!(self.idle.len(), idle, "the index of idle ids has stale entries");
+        assert_eq!(self.idle_count(), idle, "the index of idle ids has stale entries");
     }
 }
 

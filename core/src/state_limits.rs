@@ -97,7 +97,8 @@ pub(crate) struct StateLimit {
     static_bytes: u64,
     pub(crate) rejected: u64,
     pub(crate) warned_at: Option<Timestamp>,
-    pub(crate) early_expiry_logged_at: Option<Timestamp>,
+    /// When the broker last logged that it avoids this limit, by an early expiry or by a backoff.
+    pub(crate) relief_logged_at: Option<Timestamp>,
     pub(crate) creators: Vec<StateCreator>,
     /// The bytes that users have added from their shares since the state was last below the limit.
     used_shares: ChunkMap<Principal, u64>,
@@ -110,7 +111,7 @@ impl StateLimit {
             static_bytes,
             rejected: 0,
             warned_at: None,
-            early_expiry_logged_at: None,
+            relief_logged_at: None,
             creators: Vec::new(),
             used_shares: ChunkMap::new(),
         }

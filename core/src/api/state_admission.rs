@@ -2,7 +2,8 @@
 //! transactional ids expire early, and stored state always loads.
 //!
 //! Existing producers and groups can still add partitions, until they have used up a reserve. Members
-//! and aborted transactions are limited in the groups and partitions that have many of them.
+//! and aborted transactions are limited in the groups and partitions that have many of them. Before that, a
+//! producer that keeps aborting is slowed down, so that the limit is rarely reached.
 //!
 //! What these rules would reject is taken from a small share of its user, so that one user cannot lock
 //! out the others.
@@ -44,17 +45,25 @@ const EARLY_EXPIRY_MS: i64 = 3_600_000;
 
 /// The error for state that a broker has no memory for.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("The broker has reached {}.", .0.property())]
-pub(super) struct StateLimitReached(StateKind);
+pub(super) enum StateRejection {
+    #[error("The broker has reached {}.", .0.property())]
+    LimitReached(StateKind),
+    #[error("The producer keeps aborting its transactions, and must wait before the next one.")]
+    AbortBackoff,
+}
 
-impl From<StateLimitReached> for crate::error::ErrorCode {
-    fn from(_: StateLimitReached) -> Self {
-        // A retriable code would leave the application waiting until its timeout.
-        Self::PolicyViolation
+impl From<StateRejection> for crate::error::ErrorCode {
+    fn from(rejection: StateRejection) -> Self {
+        match rejection {
+            // A retriable code would leave the application waiting until its timeout.
+            StateRejection::LimitReached(_) => Self::PolicyViolation,
+            // Clients already retry this code while a partition is being added to their transaction.
+            StateRejection::AbortBackoff => Self::NotEnoughReplicas,
+        }
     }
 }
 
-type Admission = Result<(), StateLimitReached>;
+type Admission = Result<(), StateRejection>;
 
 /// Decides about a request that can create a transactional id, a member, or a group without an offset.
 pub(super) fn admit_state(
@@ -186,23 +195,50 @@ impl ApiBroker {
         id: PartitionId,
         batch: &BatchHeader,
     ) -> Admission {
-        const KIND: StateKind = StateKind::AbortedTransactions;
         let bytes = self.partitions.aborted_count() as u64 * ABORTED_BYTES;
-        let limit = self.limit(KIND);
-        if bytes < limit.bytes_max {
+        if bytes < self.limit(StateKind::AbortedTransactions).bytes_max / 2 {
             return Ok(());
         }
+        self.admit_transaction_from_half(context, id, batch, bytes)
+    }
+
+    /// Decides about a transactional batch once aborted transactions take `bytes`, at least half of their limit.
+    #[cold]
+    fn admit_transaction_from_half(
+        &mut self,
+        context: &RequestContext,
+        id: PartitionId,
+        batch: &BatchHeader,
+        bytes: u64,
+    ) -> Admission {
+        const KIND: StateKind = StateKind::AbortedTransactions;
         let Some(log) = self.partitions.get(&id) else { return Ok(()) };
-        let producer = log.producer(batch.producer_id);
-        let is_open = producer.is_some_and(|it| it.current_txn_start_offset >= 0);
-        let mut parts = PARTITION_PARTS;
-        if !limit.has_reserve(bytes) {
-            parts = parts.max(self.partitions.len() as u64);
-        }
-        if is_open || log.aborted_count() as u64 * ABORTED_BYTES <= limit.bytes_max / parts {
+        if log.producer(batch.producer_id).is_some_and(|it| it.current_txn_start_offset >= 0) {
             return Ok(());
         }
-        Err(self.reject_state(context, KIND))
+        let (limit, own_bytes) = (self.limit(KIND), log.aborted_count() as u64 * ABORTED_BYTES);
+        let even_parts = PARTITION_PARTS.max(self.partitions.len() as u64);
+        let parts = if limit.has_reserve(bytes) { PARTITION_PARTS } else { even_parts };
+        if bytes >= limit.bytes_max && own_bytes > limit.bytes_max / parts {
+            return Err(self.reject_state(context, KIND));
+        }
+        if own_bytes < limit.bytes_max / 2 / even_parts
+            || !log.is_in_abort_backoff(batch.producer_id, self.now.wall_ms)
+        {
+            return Ok(());
+        }
+        let logged_at = &mut self.state_limits[KIND as usize].relief_logged_at;
+        if logged_at.is_none_or(|at| self.now.at.ms_since(at) >= PROBLEM_MS) {
+            *logged_at = Some(self.now.at);
+            tracing::warn!(
+                client_id = &*context.client_id,
+                producer_id = batch.producer_id,
+                partition = %log.topic(),
+                setting = KIND.property(),
+                "slowing down a producer that keeps aborting, because aborted transactions use half of their limit"
+            );
+        }
+        Err(StateRejection::AbortBackoff)
     }
 
     /// Leftover groups and offsets must not keep the members of an ordinary group from restarting.
@@ -254,7 +290,7 @@ impl ApiBroker {
             return self.admit_from_share(context, StateKind::TransactionalIds, bytes);
         }
         let logged_at =
-            &mut self.state_limits[StateKind::TransactionalIds as usize].early_expiry_logged_at;
+            &mut self.state_limits[StateKind::TransactionalIds as usize].relief_logged_at;
         if logged_at.is_none_or(|at| self.now.at.ms_since(at) >= EARLY_EXPIRY_MS.unsigned_abs()) {
             *logged_at = Some(self.now.at);
             tracing::warn!(
@@ -337,7 +373,7 @@ impl ApiBroker {
         });
     }
 
-    fn reject_state(&mut self, context: &RequestContext, kind: StateKind) -> StateLimitReached {
+    fn reject_state(&mut self, context: &RequestContext, kind: StateKind) -> StateRejection {
         let limit = &mut self.state_limits[kind as usize];
         limit.rejected += 1;
         if limit.warned_at.is_none_or(|at| self.now.at.ms_since(at) >= WARNING_INTERVAL_MS) {
@@ -353,6 +389,6 @@ impl ApiBroker {
                 "rejected a request that needs new state; check what the client creates, or raise the limit"
             );
         }
-        StateLimitReached(kind)
+        StateRejection::LimitReached(kind)
     }
 }

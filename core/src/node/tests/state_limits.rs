@@ -238,6 +238,30 @@ fn only_the_partition_with_many_aborts_rejects_transactions_at_the_limit() {
 }
 
 #[test]
+fn only_the_producer_that_keeps_aborting_waits_from_half_of_the_limit() {
+    const NOT_ENOUGH_REPLICAS: i16 = 19;
+    let mut node = TestNode::open_with(|config| config.verdict_protections_enable = Some(true));
+    node.topic("t", 1);
+    let mut producer = node.init("loop").unwrap();
+    for _ in 0..20 {
+        node.write_as(TV2, "loop", "t-0", producer, 0, 1).unwrap();
+        producer = node.end(5, "loop", producer, super::requests::ABORT).unwrap();
+    }
+    let bytes = node.inner.view().state_usage(StateKind::AbortedTransactions).bytes;
+    node.set_state_limit(StateKind::AbortedTransactions, 2 * bytes);
+    let other = node.init("other").unwrap();
+    node.write_as(TV2, "other", "t-0", other, 0, 1).unwrap();
+    for _ in 0..2 {
+        assert_eq!(node.write_as(TV2, "loop", "t-0", producer, 0, 1), Err(NOT_ENOUGH_REPLICAS));
+        // Neither the abort of a rejected attempt nor a restart of the service changes the wait.
+        node.end(5, "loop", producer, super::requests::ABORT).unwrap();
+        producer = node.init_with_retries("loop");
+        node.pass_ms(30_000);
+    }
+    node.write_as(TV2, "loop", "t-0", producer, 0, 1).unwrap();
+}
+
+#[test]
 fn indexes_stay_within_their_limit_and_find_every_record() {
     let mut node = TestNode::open_with(|config| {
         config.log_index_interval_bytes = 4;

@@ -187,6 +187,9 @@ impl Partition {
         self.note_change(marker.producer_id, base_offset);
         if let Some(protections) = &mut self.protections {
             protections.on_marker(batch.header(), marker.decision);
+            if first.is_some() {
+                protections.on_transaction_ended(marker.producer_id, marker.decision, now_ms);
+            }
         }
         let producer = Some(ProducerUndo {
             producer_id: marker.producer_id,

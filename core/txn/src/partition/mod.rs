@@ -10,6 +10,7 @@
 //! Kafka's `UnifiedLog` and `ProducerStateManager`, and `docs/protocol.md` §2, §6.4, §7.2, §7.6 and
 //! §8.
 
+mod abort_streak;
 mod aborted_index;
 mod append;
 mod changed_producers;

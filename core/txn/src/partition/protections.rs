@@ -15,6 +15,7 @@
 
 use verdict_collections::ChunkMap;
 
+use super::abort_streak::AbortStreak;
 use super::producers::{BatchMeta, ProducerStateEntry};
 use super::recompression::RecompressedBatch;
 use super::{BatchSummary, Partition};
@@ -57,14 +58,28 @@ struct LastAbort {
     /// The batch that has opened the producer's latest transaction since. It is outdated if that append
     /// was rolled back.
     first_batch: Option<BatchHeader>,
+    streak: AbortStreak,
 }
 
 impl Protections {
     pub(super) fn on_marker(&mut self, marker: &BatchHeader, decision: TxnDecision) {
         if decision == TxnDecision::Abort {
             let producer_epoch = marker.producer_epoch;
-            let abort = LastAbort { producer_epoch, first_batch: None };
+            let abort =
+                LastAbort { producer_epoch, first_batch: None, streak: AbortStreak::default() };
             self.aborts.entry(marker.producer_id).or_insert(abort).producer_epoch = producer_epoch;
+        }
+    }
+
+    /// Counts a transaction that had records here, after its marker.
+    pub(super) fn on_transaction_ended(
+        &mut self,
+        id: ProducerId,
+        decision: TxnDecision,
+        now_ms: i64,
+    ) {
+        if let Some(abort) = self.aborts.get_mut(&id) {
+            abort.streak.add(decision, now_ms);
         }
     }
 
@@ -124,6 +139,14 @@ impl Partition {
             }
         }
         self.protections = Some(protections.into());
+    }
+
+    /// Returns whether a producer has aborted so often in a row that its next transaction here should wait.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_abort_backoff(&self, id: ProducerId, now_ms: i64) -> bool {
+        let abort = self.protections.as_ref().and_then(|it| it.aborts.get(&id));
+        abort.is_some_and(|abort| abort.streak.is_in_backoff(now_ms))
     }
 
     /// Checks a batch of a classic transaction before its append.

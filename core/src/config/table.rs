@@ -465,7 +465,8 @@ properties! {
     verdict_protections_enable: Option<bool> = None, "", "verdict.protections.enable", [MIN, MAX];
     /// Size of the journal (the write-ahead log of all partitions), in bytes. A standalone broker
     /// has two journal files of this size. A clustered broker writes a checkpoint at the latest when it
-    /// has added this much data to its journal in the bucket.
+    /// has added this much data to its journal in the bucket. By default, a file neither starts at nor
+    /// grows to more than 1/16 of the volume's free space at startup, or 4 MiB if that is more.
     verdict_journal_bytes: u64 = 67108864, "67108864", "verdict.journal.bytes", [1048576, MAX];
     /// Size up to which a standalone broker enlarges each journal file, in bytes. It uses 2 MiB for
     /// each partition that is being written, because a checkpoint syncs the files of all of them. If

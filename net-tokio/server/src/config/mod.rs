@@ -8,8 +8,9 @@ pub(crate) mod connection_limits;
 pub(crate) mod dynamic;
 mod environment;
 mod ineffective_security;
+pub(crate) mod journal_size;
 pub mod listener_security;
-pub(crate) mod resources;
+mod resources;
 #[cfg(test)]
 mod security_tests;
 mod server_properties;

@@ -101,7 +101,7 @@ impl From<ServeFlags> for Options {
 
 pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError> {
     let mut config = load_config(file.as_deref().or(args.config.as_deref()), &args)?;
-    apply_resource_limits(&mut config);
+    apply_resource_limits(&mut config, &args);
     if let Some(control) = &args.control {
         return control::run(config, control, args.until_stdin_closes);
     }
@@ -266,8 +266,13 @@ fn console_address(text: &str) -> Result<String, String> {
     bound.map(|address| address.to_string()).map_err(|error| error.to_string())
 }
 
-/// Fits the configuration to the limits of the process.
-fn apply_resource_limits(config: &mut ServerConfig) {
+/// Fits the configuration to the limits of the process and of its volume.
+fn apply_resource_limits(config: &mut ServerConfig, args: &ServeFlags) {
+    if config.bucket().is_none() {
+        let configured = args.data.clone().or_else(|| config.data_dir().ok().flatten());
+        let dir = args.ephemeral.then(std::env::temp_dir).or(configured);
+        config.fit_journal_to_volume(&dir.unwrap_or_else(|| DEFAULT_DATA_DIR.into()));
+    }
     if let Some(limit) = config.memory_limit() {
         allocator::fit_to(limit);
     }

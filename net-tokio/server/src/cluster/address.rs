@@ -9,8 +9,13 @@ use regex::Regex;
 /// What makes a relative path more likely a connection string, a mistyped URL, an endpoint or a variable that was
 /// not expanded.
 static OTHER_ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"^(~/|[^/]*[=:@$]|(s3|gs|az|abfss?|https?|postgres(ql)?)(;|\W*//)|[^/]*\.(amazonaws\.com|googleapis\.com|windows\.net)(/|$)|[^./].*[?&;]\w+=)";
+    let pattern = r"^(~/|//[^/]*:[^/]*@|[^/]*[=:@$]|(s3|gs|az|abfss?|https?|postgres(ql)?)(;|\W*//)|[^/]*\.(amazonaws\.com|googleapis\.com|windows\.net)(/|$)|[^./].*[?&;]\w+=)";
     Regex::new(pattern).expect("the pattern is valid")
+});
+/// A prefix that ends in an option, as a connection string or a signed URL does.
+static OPTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?i)[;&#]\w*(key|secret|sig|signature|token|password)\w*=")
+        .expect("the pattern is valid")
 });
 /// The colons of a time are common in the name of a backup.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
@@ -79,15 +84,16 @@ impl BucketAddress {
     /// Fails if the text is neither the URL of a supported store nor clearly a path.
     pub fn parse(text: &str) -> Result<Self, InvalidAddress> {
         let address = |location| Self { name: text.to_owned(), location };
-        let Some((scheme, rest)) = text.split_once("://") else {
+        let directory = |path: &str| {
             let is_path =
-                !OTHER_ADDRESS.is_match(&TIME.replace_all(text, "0")) || Path::new(text).is_dir();
-            return is_path
-                .then(|| address(Location::Directory(text.into())))
-                .ok_or(InvalidAddress::Unclear);
+                !OTHER_ADDRESS.is_match(&TIME.replace_all(path, "0")) || Path::new(path).is_dir();
+            is_path
+                .then(|| address(Location::Directory(path.into())))
+                .ok_or(InvalidAddress::Unclear)
         };
+        let Some((scheme, rest)) = text.split_once("://") else { return directory(text) };
         let provider = match scheme {
-            "file" => return Ok(address(Location::Directory(rest.into()))),
+            "file" => return directory(rest),
             #[cfg(not(madsim))]
             "postgres" | "postgresql" => {
                 let name =
@@ -106,7 +112,7 @@ impl BucketAddress {
         if bucket.is_empty() {
             return Err(InvalidAddress::MissingBucketName);
         }
-        if bucket.contains([':', ';', '=']) || rest.contains('?') {
+        if bucket.contains([':', ';', '=']) || rest.contains('?') || OPTION.is_match(prefix) {
             return Err(InvalidAddress::CredentialsInUrl);
         }
         let (bucket, prefix) =
@@ -176,6 +182,10 @@ mod tests {
             "az://container/x?sig=secret",
             "az://container;AccountKey=secret",
             "gs://key:secret",
+            "az://container/x;AccountKey=secret",
+            "s3://bucket/x&secret=secret",
+            "file://u:secret@db/x",
+            "//u:secret@db/x",
         ] {
             let error = BucketAddress::parse(address).expect_err(address);
             assert!(!format!("{error} {error:?}").contains("secret"), "{address}");

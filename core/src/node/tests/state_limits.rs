@@ -256,7 +256,7 @@ fn only_the_producer_that_keeps_aborting_waits_from_half_of_the_limit() {
         // Neither the abort of a rejected attempt nor a restart of the service changes the wait.
         node.end(5, "loop", producer, super::requests::ABORT).unwrap();
         producer = node.init_with_retries("loop");
-        node.pass_ms(30_000);
+        node.pass_ms(2_500);
     }
     node.write_as(TV2, "loop", "t-0", producer, 0, 1).unwrap();
 }

@@ -6,9 +6,11 @@ use crate::types::TxnDecision;
 const FREE_ABORTS: u8 = 3;
 /// The wait after the next abort. It doubles with each further one, up to the maximum.
 const FIRST_BACKOFF_MS: i64 = 100;
-const BACKOFF_MS_MAX: i64 = 60_000;
+/// The transaction may already be open in other partitions, where it holds back `read_committed` consumers. It
+/// must not time out either, or it could never end the streak, and Kafka Streams allows it only 10 s.
+const BACKOFF_MS_MAX: i64 = 5_000;
 /// A producer that has not aborted for this long is not looping, even if it has committed only elsewhere.
-const STREAK_GAP_MS: i64 = 10 * BACKOFF_MS_MAX;
+const STREAK_GAP_MS: i64 = 600_000;
 
 /// A producer's aborts in one partition since its last commit there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -49,12 +51,12 @@ mod tests {
     }
 
     #[test]
-    fn wait_doubles_up_to_a_minute() {
+    fn wait_doubles_up_to_five_seconds() {
         let wait_ms = |aborts| {
             let streak = after(aborts);
             (0..).find(|ms| !streak.is_in_backoff(*ms)).unwrap()
         };
-        assert_eq!([3, 4, 5, 13, 14, 300].map(wait_ms), [0, 100, 200, 51_200, 60_000, 60_000]);
+        assert_eq!([3, 4, 5, 9, 10, 300].map(wait_ms), [0, 100, 200, 3_200, 5_000, 5_000]);
     }
 
     #[test]

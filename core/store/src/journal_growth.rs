@@ -2,7 +2,7 @@
 //!
 //! A checkpoint writes and syncs several files for each log that has changed. With many logs, that
 //! costs more than the records themselves, unless checkpoints become less frequent. After a restart
-//! the journal uses its configured size again, and the files keep their length.
+//! the journal uses its configured size again, and after a clean shutdown the files shrink to it.
 
 use alloc::format;
 use alloc::vec::Vec;

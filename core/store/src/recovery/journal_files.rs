@@ -62,6 +62,8 @@ pub(super) struct JournalFiles {
     /// The journal state, unless it is unreadable or older than the checkpoint.
     pub(super) state: Option<JournalState>,
     pub(super) contents: [JournalFileContents; 2],
+    /// Whether the checkpoint covers every turn in each file, as it does after a clean shutdown.
+    pub(super) covered: [bool; 2],
     scan: FrameScanner,
     /// The bytes after the leading frames, once those have ended.
     rest: Option<BytesMut>,
@@ -90,6 +92,7 @@ impl JournalFiles {
         // Check the header even of a covered file, in case the last write of the state was lost.
         let generation = FrameScanner::peek(&part).map(|stamp| stamp.generation);
         if is_covered && generation <= self.state.map(|state| state.generation) {
+            self.covered[file] = true;
             return Ok(true);
         }
         if position == 0 {

@@ -218,7 +218,8 @@ impl Store {
             }
             RecoveryStep::Allocate => {
                 let bytes = self.config.journal_bytes;
-                recovery.results.run(|steps| allocate(steps, bytes))?;
+                let is_unused = recovery.journal.covered == [true; 2];
+                recovery.results.run(|steps| allocate(steps, bytes, is_unused))?;
                 return Ok(true);
             }
         }
@@ -317,9 +318,9 @@ fn mark_corrupt(topic: &TopicPartition) -> FileOp {
     }
 }
 
-/// Preallocates both journal files. Their contents are preserved, because they are needed until the
-/// checkpoint that ends recovery.
-fn allocate(steps: &mut StepResults, bytes: u64) -> Result<(), StepInterrupt> {
+/// Gives both journal files their configured size. Unless `is_unused`, they keep their contents and their excess:
+/// a broker without space for the checkpoint that ends recovery continues with them as they are.
+fn allocate(steps: &mut StepResults, bytes: u64, is_unused: bool) -> Result<(), StepInterrupt> {
     for name in files::JOURNAL {
         let path = FilePath::from(name);
         let length = steps.length(&path)?.unwrap_or(0);
@@ -332,6 +333,8 @@ fn allocate(steps: &mut StepResults, bytes: u64) -> Result<(), StepInterrupt> {
                 steps.perform(op)?;
             }
             steps.perform(FileOp::Sync { path })?;
+        } else if is_unused && length > file_length(bytes) {
+            drop(steps.attempt(FileOp::Truncate { path, length: file_length(bytes) })?);
         }
     }
     let path = FilePath::from(files::JOURNAL_STATE);

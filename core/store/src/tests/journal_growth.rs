@@ -45,6 +45,18 @@ fn grown_journal_needs_fewer_checkpoints() {
 }
 
 #[test]
+fn start_returns_the_excess_of_a_grown_journal() {
+    let mut world = world();
+    write(&mut world, 2 * CONFIG.journal_bytes);
+    world.store.stop();
+    world.settle();
+    world.restart();
+    world.recover();
+    assert_eq!(lengths(&world), [file_length(CONFIG.journal_bytes); 2]);
+    assert_eq!(world.faults, [""; 0]);
+}
+
+#[test]
 fn periodic_checkpoint_does_not_enlarge_the_journal() {
     let mut world = world();
     world.advance_time(2 * CONFIG.checkpoint_interval_ms);

@@ -99,6 +99,8 @@ pub(crate) struct StateLimit {
     pub(crate) warned_at: Option<Timestamp>,
     /// When the broker last logged that it avoids this limit, by an early expiry or by a backoff.
     pub(crate) relief_logged_at: Option<Timestamp>,
+    /// When a search for idle state last freed too little.
+    pub(crate) searched_at: Option<Timestamp>,
     pub(crate) creators: Vec<StateCreator>,
     /// The bytes that users have added from their shares since the state was last below the limit.
     used_shares: ChunkMap<Principal, u64>,
@@ -112,6 +114,7 @@ impl StateLimit {
             rejected: 0,
             warned_at: None,
             relief_logged_at: None,
+            searched_at: None,
             creators: Vec::new(),
             used_shares: ChunkMap::new(),
         }

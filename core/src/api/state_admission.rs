@@ -1,5 +1,5 @@
 //! Rejects new state at its memory limit, and tracks the clients that create it. Only idle
-//! transactional ids expire early, and stored state always loads.
+//! producers and transactional ids expire early, and stored state always loads.
 //!
 //! Existing producers and groups can still add partitions, until they have used up a reserve. Members
 //! and aborted transactions are limited in the groups and partitions that have many of them. Before that, a
@@ -36,11 +36,15 @@ const TRANSACTIONAL_ID_BYTES: u64 = 512;
 /// The parts of their limits from which a group or a partition has too much.
 const GROUP_PARTS: u64 = 100;
 const PARTITION_PARTS: u64 = 1_000;
+/// The part of their limit that idle producers free at once, because each time visits all partitions.
+const FORGOTTEN_PARTS: u64 = 64;
+/// The time after a search that found too few of them, before the next one.
+const SEARCH_INTERVAL_MS: u64 = 1_000;
 const WARNING_INTERVAL_MS: u64 = 10_000;
 /// A limit is a health problem for about this long after a rejection.
 const PROBLEM_MS: u64 = 60_000;
-/// The idle time from which a transactional id can expire to admit a new one. Until then, a recovering
-/// application can repeat its last commit.
+/// The idle time from which a producer or a transactional id can expire to admit a new one. Until then, a
+/// producer can retry its last batch, and a recovering application can repeat its last commit.
 const EARLY_EXPIRY_MS: i64 = 3_600_000;
 
 /// The error for state that a broker has no memory for.
@@ -176,6 +180,9 @@ impl ApiBroker {
         if log.is_none_or(|log| log.producer(batch.producer_id).is_some()) {
             return Ok(());
         }
+        if self.make_room_for_producer(context) {
+            return Ok(());
+        }
         // Producer ids increase, so no index of them is needed. A transactional id has been admitted by
         // its coordinator, and can get a new producer id.
         let exists =
@@ -185,6 +192,46 @@ impl ApiBroker {
         }
         self.count_creator(context, KIND);
         self.admit_from_share(context, KIND, PRODUCER_BYTES)
+    }
+
+    /// Forgets idle producers, and returns whether another one fits then.
+    fn make_room_for_producer(&mut self, context: &RequestContext) -> bool {
+        const KIND: StateKind = StateKind::Producers;
+        let now = self.now;
+        let limit = &mut self.state_limits[KIND as usize];
+        if limit.searched_at.is_some_and(|at| now.at.ms_since(at) < SEARCH_INTERVAL_MS) {
+            return false;
+        }
+        let bytes = (limit.bytes_max - limit.bytes_max / FORGOTTEN_PARTS).saturating_sub(1);
+        let count = usize::try_from(bytes / PRODUCER_BYTES).unwrap_or(usize::MAX);
+        let before = self.partitions.producer_count();
+        let idle_since_ms = now.wall_ms.saturating_sub(EARLY_EXPIRY_MS);
+        self.partitions.forget_idle_producers(count, idle_since_ms, &mut self.store);
+        let left = self.partitions.producer_count();
+        limit.searched_at = (left > count).then_some(now.at);
+        if left < before {
+            audit!(
+                &self.api.origin(context),
+                "producers_expired",
+                count = before - left,
+                "expired idle producers early to admit a new one"
+            );
+            self.warn_of_early_expiry(context, KIND);
+        }
+        self.has_room(KIND)
+    }
+
+    fn warn_of_early_expiry(&mut self, context: &RequestContext, kind: StateKind) {
+        let logged_at = &mut self.state_limits[kind as usize].relief_logged_at;
+        if logged_at.is_none_or(|at| self.now.at.ms_since(at) >= EARLY_EXPIRY_MS.unsigned_abs()) {
+            *logged_at = Some(self.now.at);
+            let what = if kind == StateKind::Producers { "producers" } else { "transactional ids" };
+            tracing::warn!(
+                client_id = &*context.client_id,
+                setting = kind.property(),
+                "idle {what} expire early to admit new ones; raise the limit to keep them longer"
+            );
+        }
     }
 
     /// Decides about a transactional batch. An abort cannot be rejected, so its transaction must be.
@@ -269,7 +316,7 @@ impl ApiBroker {
         }
         self.count_creator(context, StateKind::TransactionalIds);
         // Its producer would use the reserve.
-        if !self.has_room(StateKind::Producers) {
+        if !self.has_room(StateKind::Producers) && !self.make_room_for_producer(context) {
             self.admit_from_share(context, StateKind::Producers, PRODUCER_BYTES)?;
         }
         if self.has_room(StateKind::TransactionalIds) {
@@ -289,16 +336,7 @@ impl ApiBroker {
             let bytes = TRANSACTIONAL_ID_BYTES + id.len() as u64;
             return self.admit_from_share(context, StateKind::TransactionalIds, bytes);
         }
-        let logged_at =
-            &mut self.state_limits[StateKind::TransactionalIds as usize].relief_logged_at;
-        if logged_at.is_none_or(|at| self.now.at.ms_since(at) >= EARLY_EXPIRY_MS.unsigned_abs()) {
-            *logged_at = Some(self.now.at);
-            tracing::warn!(
-                client_id = &*context.client_id,
-                setting = StateKind::TransactionalIds.property(),
-                "idle transactional ids expire early to admit new ones; raise the limit to keep them longer"
-            );
-        }
+        self.warn_of_early_expiry(context, StateKind::TransactionalIds);
         Ok(())
     }
 

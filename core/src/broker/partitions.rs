@@ -29,6 +29,8 @@ pub(crate) struct OpenPartitions {
     aborted_count: usize,
     /// The highest producer id that was loaded, or admitted below the limit on producers.
     pub(crate) highest_admitted_id: ProducerId,
+    /// Whether producers have been forgotten that the checkpoints in a bucket still have.
+    pub(crate) has_forgotten_producers: bool,
 }
 
 impl Deref for OpenPartitions {
@@ -59,6 +61,35 @@ impl OpenPartitions {
         self.aborted_count += partition.aborted_count();
         self.producer_count += partition.producer_count();
         Some(result)
+    }
+
+    /// Forgets the producers that have been idle longest, and at least since `idle_since_ms`, until at most
+    /// `count` are left. Each step takes all of one partition's oldest interval.
+    pub(crate) fn forget_idle_producers(
+        &mut self,
+        count: usize,
+        idle_since_ms: i64,
+        store: &mut Store,
+    ) {
+        let oldest = |(id, log): (&PartitionId, &Partition)| {
+            Some((log.longest_idle_since_ms().filter(|since| *since <= idle_since_ms)?, *id))
+        };
+        let mut candidates: ChunkSet<_> = self.all.iter().filter_map(oldest).collect();
+        while self.producer_count > count
+            && let Some((_, id)) = candidates.pop_first()
+        {
+            let before = self.producer_count;
+            let next = self.update(id, |log| {
+                log.forget_longest_idle(idle_since_ms);
+                oldest((&id, log))
+            });
+            candidates.extend(next.flatten());
+            if self.producer_count < before {
+                // A restart would otherwise load them again.
+                store.renew_snapshot(id);
+                self.has_forgotten_producers = true;
+            }
+        }
     }
 
     pub(crate) const fn producer_count(&self) -> usize {

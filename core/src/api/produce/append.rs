@@ -235,10 +235,13 @@ fn append_partition(
         _ => unreachable!("a malformed partition is rejected on arrival"),
     };
     let produced = ProducedBatch { header: batch.header(), name: &part.topic, id: partition };
-    let has_room = broker.has_room_for_producer();
-    if !has_room && let Err(error) = broker.admit_producer(context, partition, batch.header()) {
+    if !broker.has_room_for_producer()
+        && let Err(error) = broker.admit_producer(context, partition, batch.header())
+    {
         return Err(ProducePartitionResult::message(error.into(), alloc::format!("{error}")));
     }
+    // Idle producers may have made room.
+    let has_room = broker.has_room_for_producer();
     if batch.header().is_transactional()
         && let Err(error) = broker.admit_transaction(context, partition, batch.header())
     {

@@ -237,9 +237,15 @@ impl Membership {
     }
 
     /// Applies the dynamic configs to the checkpoints and rewrites that begin from now on.
-    pub(crate) fn reconfigure(&mut self, config: &BrokerConfig, open: &OpenPartitionMap) {
-        if i64::from(config.producer_id_expiration_ms)
-            > self.view.config.policy.producer_id_expiration_ms
+    pub(crate) fn reconfigure(
+        &mut self,
+        config: &BrokerConfig,
+        open: &OpenPartitionMap,
+        has_forgotten_producers: bool,
+    ) {
+        if has_forgotten_producers
+            || i64::from(config.producer_id_expiration_ms)
+                > self.view.config.policy.producer_id_expiration_ms
         {
             self.led.renew_producer_states(open);
             self.wake();

@@ -243,7 +243,8 @@ impl ClusterRuntime {
                 self.membership.propose(id, records);
             }
             // A checkpoint can begin before the next tick, and must not use the former values.
-            self.membership.reconfigure(&broker.config, &broker.partitions);
+            let has_forgotten = core::mem::take(&mut broker.partitions.has_forgotten_producers);
+            self.membership.reconfigure(&broker.config, &broker.partitions, has_forgotten);
             let node = BrokerView {
                 open: &broker.partitions,
                 topics: &broker.meta,

@@ -422,3 +422,59 @@ fn expired_producers_stay_expired_and_no_crash_loses_the_others() {
     counts.dedup();
     assert_eq!(counts, [6, 1]);
 }
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Returns a node at its limit, whose producers 1, 2 and 3 have written an hour apart, with old timestamps.
+fn with_idle_producers() -> TestNode {
+    let mut node = TestNode::open_with(|config| config.verdict_protections_enable = Some(true));
+    node.topic("t", 2);
+    for (id, to) in [(1, "t-1"), (2, "t-0"), (3, "t-0")] {
+        node.pass_ms(HOUR_MS);
+        let timestamp_ms = node.wall_ms() - id * 3 * HOUR_MS.cast_signed();
+        let batch = BatchBuilder::new(timestamp_ms).producer(id, 0, 0).record(None, None, &[]);
+        produced(node.call(12, produce(12, None, to, ValidatedRecords::Batch(batch.build()))))
+            .unwrap();
+    }
+    node.limit(StateKind::Producers);
+    node
+}
+
+#[test]
+fn new_producer_replaces_the_one_that_has_been_idle_the_longest() {
+    let mut node = with_idle_producers();
+    node.write("t-0", TestProducer(4, 0), 0, 1).unwrap();
+    assert_eq!(["t-0", "t-1"].map(|it| node.producers(it).len()), [3, 0]);
+}
+
+#[test]
+fn active_producer_with_old_timestamps_is_not_replaced() {
+    let mut node = with_idle_producers();
+    let results = [4, 5, 6].map(|id| node.write("t-1", TestProducer(id, 0), 0, 1).map(drop));
+    assert_eq!(results, [Ok(()), Ok(()), Err(POLICY_VIOLATION)]);
+    assert_eq!(node.write("t-0", TestProducer(3, 0), 0, 1), Ok(1), "a retry is recognized");
+}
+
+#[test]
+fn replaced_producer_does_not_return_at_a_restart() {
+    let mut node = with_idle_producers().restart();
+    node.limit(StateKind::Producers);
+    node.pass_ms(HOUR_MS);
+    node.write("t-0", TestProducer(4, 0), 0, 1).unwrap();
+    let count = node.count(StateKind::Producers);
+    assert!(count <= 3);
+    node.pass_ms(1_000);
+    assert_eq!(node.crash().count(StateKind::Producers), count);
+}
+
+#[test]
+fn producer_with_an_open_transaction_is_not_replaced() {
+    let mut node = TestNode::open_with(|config| config.verdict_protections_enable = Some(true));
+    node.topic("t", 1);
+    let producer = node.init("open").unwrap();
+    node.write_as(TV2, "open", "t-0", producer, 0, 1).unwrap();
+    let now_ms = node.wall_ms();
+    let broker = &mut node.inner.broker;
+    broker.partitions.forget_idle_producers(0, now_ms, &mut broker.store);
+    assert_eq!(node.producers("t-0").len(), 1);
+}

@@ -393,6 +393,7 @@ impl Partition {
         undo.transaction = Self::add_data(&mut self.transactions, entry, stored);
         if let Some(protections) = &mut self.protections {
             entry.postpone_expiry(now_ms, self.config.producer_id_expiration_ms);
+            protections.append_times.record(now_ms, stored.base_offset, stored.last_offset() + 1);
             if undo.transaction != TxnChange::None {
                 protections.on_transaction_opened(stored);
             }

@@ -13,6 +13,7 @@
 mod abort_streak;
 mod aborted_index;
 mod append;
+mod append_times;
 mod changed_producers;
 mod cleaning;
 mod config;

@@ -16,6 +16,7 @@
 use verdict_collections::ChunkMap;
 
 use super::abort_streak::AbortStreak;
+use super::append_times::AppendTimes;
 use super::producers::{BatchMeta, ProducerStateEntry};
 use super::recompression::RecompressedBatch;
 use super::{BatchSummary, Partition};
@@ -49,6 +50,7 @@ pub(super) struct Protections {
     aborts: ChunkMap<ProducerId, LastAbort>,
     /// A snapshot does not say which producers have aborted, so any with an id up to this one may have.
     highest_recovered_id: Option<ProducerId>,
+    pub(super) append_times: AppendTimes,
 }
 
 /// The latest abort marker of a producer.
@@ -123,9 +125,12 @@ impl Partition {
     /// Call this on a new partition, and after [`Self::recover`] with the tail of its log.
     pub fn enable_protections(&mut self, now_ms: i64, tail: &[BatchSummary]) {
         let mut protections = Protections {
-            aborts: ChunkMap::new(),
             highest_recovered_id: self.highest_producer_id(),
+            ..Protections::default()
         };
+        if !self.producers.is_empty() {
+            protections.append_times.record(now_ms, 0, self.log_end);
+        }
         for BatchSummary { header, marker } in tail {
             let Some(entry) = self.producers.get_mut(&header.producer_id) else { continue };
             if let Some((decision, _)) = marker {

@@ -182,12 +182,27 @@ impl Partition {
         count: usize,
     ) -> Option<ProducerId> {
         let expiration_ms = self.config.producer_id_expiration_ms;
+        let next = self.producers.range(from..).nth(count).map(|(id, _)| *id);
+        self.remove_producers(from, count, |entry| entry.is_expired(now_ms, expiration_ms));
+        if next.is_none() {
+            self.verifications.expire(now_ms, expiration_ms);
+            self.expire_initial_sequences(now_ms);
+        }
+        next
+    }
+
+    /// Removes those that `is_removed` selects among `count` producers, unless they have an append in flight.
+    pub(super) fn remove_producers(
+        &mut self,
+        from: ProducerId,
+        count: usize,
+        is_removed: impl Fn(&ProducerStateEntry) -> bool,
+    ) {
         let in_flight: ChunkSet<ProducerId> =
             self.undo.iter().filter_map(|undo| Some(undo.producer.as_ref()?.producer_id)).collect();
-        let next = self.producers.range(from..).nth(count).map(|(id, _)| *id);
         let mut expired = Vec::new();
         self.producers.retain_some(&from, count, |id, entry| {
-            let is_kept = in_flight.contains(id) || !entry.is_expired(now_ms, expiration_ms);
+            let is_kept = in_flight.contains(id) || !is_removed(entry);
             if !is_kept {
                 expired.push(*id);
             }
@@ -204,10 +219,5 @@ impl Partition {
                 protections.forget(id);
             }
         }
-        if next.is_none() {
-            self.verifications.expire(now_ms, expiration_ms);
-            self.expire_initial_sequences(now_ms);
-        }
-        next
     }
 }

@@ -125,6 +125,12 @@ pub enum Input {
     /// acknowledged to the producer, but not visible to consumers. Drivers use this to test client
     /// behaviour in that state.
     HoldMarkers(bool),
+    /// Ends fetch sessions, and then the wait of the oldest large fetches, to free memory for other requests.
+    /// A driver that does not limit the memory of requests never sends this.
+    ReleaseFetchState {
+        /// The memory to free, in bytes.
+        bytes: usize,
+    },
 }
 
 /// An action or event that a node passes to its driver.

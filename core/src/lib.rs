@@ -53,6 +53,8 @@ pub mod node;
 #[doc(hidden)]
 pub mod printable;
 pub mod quota;
+#[doc(hidden)]
+pub mod request_memory;
 mod share;
 mod state_limits;
 pub mod store;

@@ -61,6 +61,7 @@ pub(crate) use self::context::{Hold, RequestContext};
 pub(crate) use self::dispatch::{disconnected, dispatch};
 pub(crate) use self::fetch::follower_events::on_object_read;
 pub(crate) use self::fetch::follower_state::is_follower_id;
+pub(crate) use self::fetch::waiting::release_fetch_state;
 pub(crate) use self::produce::first_batches::record_request as record_rejected_produce;
 pub(crate) use self::produce::on_recompressed;
 pub use self::share::{ShareCounters, ShareMetrics, SharePartitionMetrics};

@@ -122,8 +122,7 @@ impl ApiState {
             activity: ClientActivity::default(),
             expected_batches: ExpectedBatchesByUser::default(),
             stale_requests: StaleRequests::new(config.entropy),
-            fetch_sessions: FetchSessionCache::new(config.entropy)
-                .with_memory(super::fetch::waiting::bytes_max(config)),
+            fetch_sessions: FetchSessionCache::new(config.entropy),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),
@@ -283,6 +282,11 @@ impl ApiState {
 
     pub(crate) const fn description_memory_bytes(&self) -> usize {
         self.purgatory.description_bytes
+    }
+
+    /// Returns the memory of the large waiting fetches and of the fetch sessions.
+    pub(crate) const fn fetch_state_bytes(&self) -> usize {
+        self.purgatory.large_fetches.bytes + self.fetch_sessions.memory_bytes()
     }
 
     pub(crate) const fn fetch_memory_bytes(&self) -> usize {

@@ -113,10 +113,13 @@ pub(super) fn growth_limits(config: &BrokerConfig) -> GrowthLimits {
     let is_default = config.verdict_journal_bytes == StoreConfig::default().journal_bytes
         && !is_set("verdict.journal.bytes");
     let may_grow = is_default || is_set("verdict.journal.max.bytes");
+    let batch_bytes = config.socket_request_max_bytes.unsigned_abs().into();
+    let request_bytes = Some(config.limits.request_bytes).filter(|bytes| *bytes != u64::MAX);
     GrowthLimits {
         journal_bytes: if may_grow { config.verdict_journal_max_bytes } else { 0 },
         cache_bytes: if is_set("verdict.cache.bytes") { 0 } else { config.verdict_journal_bytes },
-        batch_bytes: config.socket_request_max_bytes.unsigned_abs().into(),
+        batch_bytes,
+        request_bytes: request_bytes.map_or(0, |bytes| bytes.min(batch_bytes)),
     }
 }
 

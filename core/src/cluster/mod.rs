@@ -58,6 +58,8 @@ pub(crate) use self::membership_event::{
 };
 pub(crate) use self::metadata::balance::LeaderRacks;
 pub use self::observer::MetadataObserver;
+#[doc(hidden)]
+pub use self::peer_ping::is_handshake;
 use crate::batch::StoredBatch;
 use crate::time::Timestamp;
 use crate::types::{Offset, PartitionId, ProducerId, TopicId, TopicName};

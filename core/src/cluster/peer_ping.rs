@@ -30,7 +30,8 @@ pub(crate) fn request(from: NodeId, end: u64) -> Request {
 }
 
 /// Returns whether another broker begins a connection with this request.
-pub(crate) fn is_handshake(request: &Request) -> bool {
+#[must_use]
+pub fn is_handshake(request: &Request) -> bool {
     matches!(request, Request::ApiVersions(it) if it.client_software_name.as_str() == "verdict")
 }
 

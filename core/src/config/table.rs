@@ -496,9 +496,8 @@ properties! {
         4194304, "4194304", "verdict.scrub.bytes.per.second", [0, MAX];
     /// Time between the end of one pass of the scrubber and the start of the next, in ms.
     verdict_scrub_interval_ms: u64 = 604800000, "604800000", "verdict.scrub.interval.ms", [1, MAX];
-    /// Maximum total size of in-flight requests across all connections, in bytes. The same limit
-    /// applies separately to responses. A message that exceeds the limit is processed when no other
-    /// is in flight.
+    /// Memory for Produce requests that are arriving or being written, in bytes. The other budgets for
+    /// requests and responses are proportional to it.
     verdict_inflight_bytes: u64 = 268435456, "268435456", "verdict.inflight.bytes", [1, MAX];
     /// Time that a fetch session must be unused before any other session may evict it, in ms. This
     /// is a constant in Apache Kafka.

@@ -222,6 +222,7 @@ fn route_input(broker: &mut ApiBroker, input: Input) {
         Input::Tick => broker.tick(),
         Input::Cluster(input) => broker.cluster_input(*input),
         Input::HoldMarkers(hold) => broker.hold_markers(hold),
+        Input::ReleaseFetchState { bytes } => api::release_fetch_state(broker, bytes),
         Input::Stop => broker.stop(),
     }
 }
@@ -343,13 +344,20 @@ impl<'a> NodeView<'a> {
         self.broker.api.fetch_memory_bytes()
     }
 
-    /// Returns the memory of the responses that describe stored state and are not complete or not safe to
-    /// send yet, in bytes.
+    /// Returns the memory of requests that the node counts itself.
     #[doc(hidden)]
     #[must_use]
-    pub fn description_memory_bytes(&self) -> usize {
-        self.broker.api.description_memory_bytes()
-            + self.cluster.map_or(0, ClusterRuntime::description_memory_bytes)
+    pub fn request_memory(&self) -> crate::request_memory::NodeMemory {
+        let api = &self.broker.api;
+        crate::request_memory::NodeMemory {
+            reads: api.fetch_memory_bytes(),
+            descriptions: api.description_memory_bytes()
+                + self.cluster.map_or(0, ClusterRuntime::description_memory_bytes),
+            fetch_state: api.fetch_state_bytes(),
+            is_storage_behind: self.broker.store.is_behind()
+                || self.cluster.is_some_and(|cluster| cluster.membership.is_backlogged()),
+            now: self.broker.now.at,
+        }
     }
 
     /// Returns the effective configs of a topic. Empty if the topic does not exist.
@@ -484,6 +492,18 @@ impl<'a> NodeView<'a> {
         }
         health
     }
+
+    /// Returns whether a starting broker should reset the connections of clients that have waited for
+    /// [`START_WAIT_MS`](Self::START_WAIT_MS), so that they try another broker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn turns_waiting_clients_away(&self) -> bool {
+        self.cluster.is_some_and(|cluster| !cluster.membership.knows_that_it_is_alone())
+    }
+
+    /// An earlier reset would fail the start of aiokafka and the `Ping` of franz-go during an ordinary restart.
+    #[doc(hidden)]
+    pub const START_WAIT_MS: u64 = 3_000;
 
     /// Returns the client id for a request to another broker. The receiver uses it to reject
     /// requests from a copy of its cluster. It changes whenever a broker joins.

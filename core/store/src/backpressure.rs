@@ -54,6 +54,12 @@ impl Store {
         }
     }
 
+    /// Returns whether so much waits for the journal that further appends may fail.
+    #[must_use]
+    pub const fn is_behind(&self) -> bool {
+        self.journal.is_behind()
+    }
+
     /// Returns whether this operation is a journal write, whose success persists turns.
     #[must_use]
     pub fn persists_turns(&self, ticket: Ticket) -> bool {

@@ -39,6 +39,8 @@ pub struct GrowthLimits {
     pub cache_bytes: u64,
     /// The largest batch. The journal grows for it beyond `journal_bytes`.
     pub batch_bytes: u64,
+    /// The largest request of a driver that holds producers back while the store [is behind](Store::is_behind).
+    pub request_bytes: u64,
 }
 
 /// The limits, and the attempt in progress.
@@ -56,6 +58,7 @@ impl Store {
     pub const fn allow_growth(&mut self, limits: GrowthLimits) {
         self.growth.limits = limits;
         self.journal.large_batch_bytes = limits.batch_bytes;
+        self.journal.request_bytes = limits.request_bytes;
     }
 
     /// Starts to enlarge the journal, if its next turn does not fit into a file.

@@ -20,7 +20,11 @@ fn usage(driver: &TestDriver, version: i16, request: &Request) -> Usage {
     let frame = client::encode_request(request, version, 1, None).expect("it is valid");
     let usage = measure(InMemoryDriver::clone(driver), 1, frame.slice(4..));
     // The server rejects a request with a larger charge.
-    assert!(usage.charge <= MEMORY_BYTES / 4, "{usage:?}");
+    assert!(
+        usage.charge <= MEMORY_BYTES / 4 && usage.input_charge <= MEMORY_BYTES / 16,
+        "{usage:?}"
+    );
+    assert!(usage.input <= usage.input_charge, "{usage:?}");
     usage
 }
 

@@ -17,6 +17,8 @@ use verdict_core::wire::{APIS, ApiRange, CheckedRequest, DecodeLimits, encode_re
 
 /// The memory that a step of the node can take, whatever the request is.
 const FIXED_BYTES: u64 = 64 << 10;
+/// The memory of a decoded request without any element.
+const DECODED_BYTES: u64 = 1 << 10;
 /// The memory for the work on stored state that a small request can start, such as the markers of a
 /// transaction. It is taken for one step of the node at a time.
 const STATE_WORK_BYTES: u64 = 1 << 20;
@@ -81,15 +83,22 @@ struct Usage {
     peak: u64,
     charge: u64,
     described: u64,
+    /// The frame and its decoded form.
+    input: u64,
+    input_charge: u64,
 }
 
 fn measure(mut driver: InMemoryDriver, conn: u64, frame: bytes::Bytes) -> Usage {
     let limits = DecodeLimits::from(&driver.config);
     let frame_bytes = frame.len() as u64;
-    let checked = CheckedRequest::new(frame, &limits).expect("the request matches its schema");
+    let mut checked = CheckedRequest::new(frame, &limits).expect("the request matches its schema");
     let charge = checked.memory_bytes as u64;
     let version = checked.header.version;
     let mut described = 0;
+    let mut request = None;
+    let decoded = allocation_counter::measure(|| request = checked.decode(&limits).ok());
+    let input = frame_bytes + decoded.bytes_current.unsigned_abs();
+    drop(request);
     let memory = allocation_counter::measure(|| {
         let request = checked.decode(&limits).expect("the request is well formed").request;
         let id = driver.send(conn, version, request);
@@ -102,7 +111,7 @@ fn measure(mut driver: InMemoryDriver, conn: u64, frame: bytes::Bytes) -> Usage 
     assert_eq!(driver.faults, [""; 0]);
     // What remains is stored state, which has limits of its own.
     let peak = frame_bytes + memory.bytes_max - memory.bytes_current.max(0).unsigned_abs();
-    Usage { peak, charge, described }
+    Usage { peak, charge, described, input, input_charge: checked.input_bytes as u64 }
 }
 
 fn assert_within_charge(conn: u64, versions: impl Fn(&ApiRange) -> Vec<i16>) {
@@ -126,6 +135,7 @@ fn assert_within_charge(conn: u64, versions: impl Fn(&ApiRange) -> Vec<i16>) {
                 let fixed =
                     FIXED_BYTES + if is_pattern { PATTERN_BYTES } else { copies * state_work };
                 if usage.peak > fixed + usage.charge + usage.described
+                    || usage.input > DECODED_BYTES + usage.input_charge
                     || usage.described > STATE_BYTES + 16 * usage.charge
                 {
                     failures.push(format!("{} v{version} {shape:?} {usage:?}", api.name));
@@ -154,7 +164,7 @@ fn denied_requests_stay_within_their_charge() {
 
 /// Returns a broker that has a topic of 2,000 partitions, and room for three fetches of all to wait.
 fn broker_for_large_fetches() -> TestDriver {
-    let mut driver = TestDriver::with(|config| config.verdict_inflight_bytes = 400_000);
+    let mut driver = TestDriver::with(|config| config.verdict_inflight_bytes = 180_000);
     driver.create_topic("t", 2_000);
     driver
 }
@@ -185,4 +195,12 @@ fn consumer_that_got_an_early_response_cannot_fetch_again_at_once() {
     }
     let is_muted = |conn| driver.node.view().muted_until(ConnId(conn)).is_some();
     assert_eq!([1, 2].map(is_muted), [true, false]);
+}
+
+#[test]
+fn waiting_fetches_release_their_memory_on_demand() {
+    let mut driver = broker_for_large_fetches();
+    let large = [1, 2].map(|conn| driver.send(conn, FETCH, fetch("t", 0..2_000, 0, 10_000)));
+    driver.input(Input::ReleaseFetchState { bytes: 1 });
+    assert_eq!(large.map(|id| driver.take(id).is_some()), [true, false]);
 }

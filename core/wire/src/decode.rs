@@ -40,7 +40,9 @@ pub struct CheckedRequest {
     pub header: RequestHeader,
     /// `None` for an unsupported version of ApiVersions.
     body: Option<Bytes>,
-    /// An upper bound on the memory for the frame, its decoded form, its work and its response. It omits the
+    /// An upper bound on the memory for the frame and its decoded form. Decoding invalid text raises it.
+    pub input_bytes: usize,
+    /// An upper bound on the memory for that, the request's work and its response. It omits the
     /// stored state that a response [describes](super::Response::state_memory_bytes).
     pub memory_bytes: usize,
 }
@@ -50,23 +52,45 @@ pub struct CheckedRequest {
 struct MemoryFactors {
     /// For a byte that is not part of a record set.
     byte: usize,
-    /// For an element of an array of strings, and (next field) of any other array.
+    /// For an element of an array of strings, (next field) of numbers, and (last field) of anything else.
     string: usize,
+    number: usize,
     element: usize,
 }
 
 impl MemoryFactors {
-    const DEFAULT: Self = Self { byte: 12, string: 1_280, element: 1_280 };
+    const INPUT: Self = Self { byte: 2, string: 64, number: 8, element: 256 };
+    const TOTAL: Self = Self { byte: 12, string: 1_280, number: 1_280, element: 1_280 };
 
-    /// The default covers the most expensive API. It would reject large requests of correct clients in the
-    /// APIs whose size is a product, such as groups times partitions.
-    fn of(api_key: i16) -> Self {
+    /// Returns the factors for the input, and those for the total. The defaults cover the most expensive API.
+    /// They would reject or delay large requests of correct clients in the APIs whose size is a product, such
+    /// as groups times partitions.
+    fn of(api_key: i16) -> (Self, Self) {
+        let sliced = Self { byte: 1, string: 32, ..Self::INPUT };
         match ApiKey::from_i16(api_key) {
-            Some(ApiKey::OffsetFetch) => Self { byte: 5, element: 192, ..Self::DEFAULT },
-            Some(ApiKey::DescribeConfigs) => Self { string: 32, ..Self::DEFAULT },
-            Some(ApiKey::SyncGroup) => Self { byte: 5, ..Self::DEFAULT },
-            _ => Self::DEFAULT,
+            Some(ApiKey::OffsetFetch) => (
+                Self { element: 136, ..sliced },
+                Self { byte: 5, number: 192, element: 192, ..Self::TOTAL },
+            ),
+            Some(ApiKey::DescribeConfigs) => (sliced, Self { string: 32, ..Self::TOTAL }),
+            Some(ApiKey::SyncGroup) => (sliced, Self { byte: 5, ..Self::TOTAL }),
+            Some(ApiKey::WriteTxnMarkers) => {
+                (Self { element: 96, ..sliced }, Self { element: 256, ..Self::TOTAL })
+            }
+            // Its many short arrays each reserve room for four elements.
+            _ if api_key == streams::DESCRIPTION_UPDATE => {
+                (Self { byte: 3, string: 128, number: 16, element: 640 }, Self::TOTAL)
+            }
+            _ => (Self::INPUT, Self::TOTAL),
         }
+    }
+
+    const fn apply(self, frame_bytes: usize, contents: schema::Contents) -> usize {
+        contents.record_bytes
+            + (frame_bytes - contents.record_bytes) * self.byte
+            + contents.strings * self.string
+            + contents.numbers * self.number
+            + (contents.elements - contents.strings - contents.numbers) * self.element
     }
 }
 
@@ -85,17 +109,23 @@ impl CheckedRequest {
         let mut body = frame;
         let (header, kind) = read_header(&mut body, limits)?;
         if matches!(kind, HeaderKind::ApiVersionsUnsupported) {
-            return Ok(Self { header, body: None, memory_bytes: frame_bytes });
+            return Ok(Self {
+                header,
+                body: None,
+                input_bytes: frame_bytes,
+                memory_bytes: frame_bytes,
+            });
         }
         let RequestHeader { api_key, version, .. } = header;
         let contents = schema::check_request(api_key, version, &body, limits.max_elements)
             .map_err(|fault| WireError::BadShape { api_key, version, fault })?;
-        let factors = MemoryFactors::of(api_key);
-        let memory_bytes = contents.record_bytes
-            + (frame_bytes - contents.record_bytes) * factors.byte
-            + contents.strings * factors.string
-            + (contents.elements - contents.strings) * factors.element;
-        Ok(Self { header, body: Some(body), memory_bytes })
+        let (input, total) = MemoryFactors::of(api_key);
+        Ok(Self {
+            header,
+            body: Some(body),
+            input_bytes: input.apply(frame_bytes, contents),
+            memory_bytes: total.apply(frame_bytes, contents),
+        })
     }
 
     /// Builds the request.
@@ -103,14 +133,16 @@ impl CheckedRequest {
     /// # Errors
     ///
     /// See [`decode_request`].
-    pub fn decode(&self, limits: &DecodeLimits) -> Result<DecodedRequest, WireError> {
+    pub fn decode(&mut self, limits: &DecodeLimits) -> Result<DecodedRequest, WireError> {
         let header = self.header.clone();
         let Some(body) = &self.body else {
             return Ok(DecodedRequest { header, request: Request::ApiVersionsUnsupported });
         };
         match decode_body(header.api_key, header.version, body.clone(), limits) {
             Ok(request) => Ok(DecodedRequest { header, request }),
-            Err(error) => decode_with_valid_text(header, body, limits, error),
+            Err(error) => {
+                decode_with_valid_text(header, body, limits, error, &mut self.input_bytes)
+            }
         }
     }
 }
@@ -123,9 +155,11 @@ fn decode_with_valid_text(
     body: &[u8],
     limits: &DecodeLimits,
     error: WireError,
+    input_bytes: &mut usize,
 ) -> Result<DecodedRequest, WireError> {
     let RequestHeader { api_key, version, .. } = header;
     let body = schema::with_valid_text(api_key, version, body, limits.max_elements).ok_or(error)?;
+    *input_bytes += body.len();
     let request = decode_body(api_key, version, body, limits)?;
     Ok(DecodedRequest { header, request })
 }

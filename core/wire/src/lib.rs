@@ -41,6 +41,7 @@ pub mod malformed;
 pub mod pipelining;
 mod produce;
 mod request;
+mod request_head;
 mod response;
 mod response_code;
 mod response_errors;
@@ -73,6 +74,8 @@ pub use self::request::{
     ApiVersionsRequest, ProduceRequest, ProduceTopic, Request, TxnOffsetCommitPartition,
     TxnOffsetCommitRequest, TxnOffsetCommitTopic,
 };
+#[doc(hidden)]
+pub use self::request_head::{RequestClass, RequestHead};
 pub use self::response::{
     DeleteGroupsResponse, DeletedGroup, FetchResponse, Response, TxnOffsetCommitResponse,
     TxnOffsetCommitTopicResult,

@@ -1,74 +1,43 @@
 //! Estimates the memory of the responses whose size depends on stored state, and not on their request.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::generated_apis::generated_messages;
-use super::{Request, Response, flexible};
+use super::{Response, flexible};
 
 /// The memory of a response and of its encoded form, for each encoded byte.
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 /// The same for a partition of a Fetch response, apart from its records.
 const FETCHED_PARTITION_BYTES: usize = 512;
-/// The number of groups, topics or transactional ids in a narrow description.
-const NARROW_RESOURCES_MAX: usize = 4;
 
-/// Expands to a pattern for the requests or the responses of the APIs that describe stored state.
+/// Expands to a pattern for the keys or the responses of the generated APIs that describe stored state.
 macro_rules! describing {
-    ($type:ident) => {
-        $type::Metadata(_)
-            | $type::OffsetFetch(_)
-            | $type::DescribeGroups(_)
-            | $type::ListGroups(_)
-            | $type::ConsumerGroupDescribe(_)
-            | $type::StreamsGroupDescribe(_)
-            | $type::ShareGroupDescribe(_)
-            | $type::DescribeShareGroupOffsets(_)
-            | $type::ReadShareGroupState(_)
-            | $type::DescribeProducers(_)
-            | $type::DescribeTransactions(_)
-            | $type::ListTransactions(_)
-            | $type::DescribeAcls(_)
-            | $type::DeleteAcls(_)
-            | $type::DescribeConfigs(_)
-            | $type::ListConfigResources(_)
-            | $type::DescribeLogDirs(_)
-            | $type::DescribeTopicPartitions(_)
-            | $type::ElectLeaders(_)
-            | $type::DescribeClientQuotas(_)
-            | $type::DescribeUserScramCredentials(_)
-            | $type::DescribeDelegationToken(_)
-            | $type::CreateTopics(_)
+    ($type:ident $(, $fields:tt)?) => {
+        $type::Metadata $($fields)?
+            | $type::OffsetFetch $($fields)?
+            | $type::DescribeGroups $($fields)?
+            | $type::ListGroups $($fields)?
+            | $type::ConsumerGroupDescribe $($fields)?
+            | $type::ShareGroupDescribe $($fields)?
+            | $type::DescribeShareGroupOffsets $($fields)?
+            | $type::ReadShareGroupState $($fields)?
+            | $type::DescribeProducers $($fields)?
+            | $type::DescribeTransactions $($fields)?
+            | $type::ListTransactions $($fields)?
+            | $type::DescribeAcls $($fields)?
+            | $type::DeleteAcls $($fields)?
+            | $type::DescribeConfigs $($fields)?
+            | $type::ListConfigResources $($fields)?
+            | $type::DescribeLogDirs $($fields)?
+            | $type::DescribeTopicPartitions $($fields)?
+            | $type::ElectLeaders $($fields)?
+            | $type::DescribeClientQuotas $($fields)?
+            | $type::DescribeUserScramCredentials $($fields)?
+            | $type::DescribeDelegationToken $($fields)?
+            | $type::CreateTopics $($fields)?
     };
 }
-
-impl Request {
-    /// Returns whether the response may describe any amount of stored state.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn describes_state(&self) -> bool {
-        matches!(self, describing!(Self))
-    }
-
-    /// Returns whether the request is one of those that an application needs in order to run, as opposed
-    /// to a tool's request for the state of many resources.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_narrow_description(&self) -> bool {
-        let resources = match self {
-            Self::Metadata(_) | Self::DescribeTopicPartitions(_) | Self::ReadShareGroupState(_) => {
-                1
-            }
-            Self::OffsetFetch(it) => it.groups.len(),
-            Self::DescribeGroups(it) => it.groups.len(),
-            Self::ConsumerGroupDescribe(it) => it.group_ids.len(),
-            Self::DescribeConfigs(it) => it.resources.len(),
-            Self::DescribeTransactions(it) => it.transactional_ids.len(),
-            Self::CreateTopics(it) => it.topics.len(),
-            _ => return false,
-        };
-        resources <= NARROW_RESOURCES_MAX
-    }
-}
+pub(super) use describing;
 
 impl Response {
     /// Returns an upper bound on the memory for the stored state that the response describes, apart from
@@ -81,8 +50,22 @@ impl Response {
                 let topics = fetch.data.responses.iter();
                 topics.map(|it| it.partitions.len()).sum::<usize>() * FETCHED_PARTITION_BYTES
             }
-            describing!(Self) | Self::JoinGroup(_) => {
+            describing!(Self, (_)) | Self::StreamsGroupDescribe(_) | Self::JoinGroup(_) => {
                 self.encoded_bytes(version) * BYTES_PER_ENCODED_BYTE
+            }
+            _ => 0,
+        }
+    }
+
+    /// Returns the size of the records that the response has in memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn record_bytes(&self) -> usize {
+        match self {
+            Self::Fetch(fetch) => fetch.records.iter().flatten().flatten().map(Bytes::len).sum(),
+            Self::ShareFetch(data) => {
+                let partitions = data.responses.iter().flat_map(|topic| &topic.partitions);
+                partitions.filter_map(|it| it.records.as_ref()).map(Bytes::len).sum()
             }
             _ => 0,
         }

@@ -8,8 +8,9 @@
 //! that submits a request, an I/O worker that submits a result, and the owner thread. The owner
 //! handles startup, timers, shutdown and any work that exceeds a submitter's budget.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -20,9 +21,10 @@ use verdict_core::damage::Impact;
 use verdict_core::health::{Health, HealthProblem};
 use verdict_core::io::{ConnId, FileResult, Input, Output, RequestId, Ticket};
 use verdict_core::node::{Node, StateKind};
+use verdict_core::request_memory::{Admitted, ChargeId};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::types::Offset;
-use verdict_core::wire::{Request, Response};
+use verdict_core::wire::{RequestClass, Response};
 use verdict_transport::clock::micros;
 
 use crate::cluster::ClusterIo;
@@ -33,11 +35,11 @@ use crate::dispatch::combiner::{Combiner, StateMachine};
 use crate::dispatch::events::{
     CredentialLookup, NodeEvent, NodeNotice, RequestEnvelope, ScanProgress, UrgentInput,
 };
-use crate::dispatch::fetch_memory::{DescriptionQueues, FetchQueue};
 use crate::dispatch::io_workers::{IoWorkers, Job, journal_write_bytes};
 use crate::dispatch::node_clock::NodeClock;
 use crate::dispatch::pending_requests::{PendingRequests, RequestKind, RequestOutcome};
 use crate::dispatch::scheduler::{LoadSnapshot, RequestScheduler};
+use crate::dispatch::shared_memory::SharedMemory;
 use crate::hooks::Hooks;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::logging;
@@ -69,9 +71,10 @@ pub(crate) struct NodeDriver {
     phase: watch::Receiver<LifecycleState>,
     pending_requests: PendingRequests,
     scheduler: RequestScheduler<NodeEvent>,
-    fetches: FetchQueue<Box<RequestEnvelope>>,
-    /// The requests for stored state that wait until earlier responses are sent.
-    descriptions: DescriptionQueues<Box<RequestEnvelope>>,
+    memory: Arc<SharedMemory>,
+    /// The requests that wait for memory.
+    queued: BTreeMap<ChargeId, Box<RequestEnvelope>>,
+    turns_clients_away: Arc<AtomicBool>,
     /// The value of `verdict.cluster.id`.
     cluster_id: Option<String>,
     /// Results of inline file operations that have not been passed to the node yet.
@@ -100,7 +103,8 @@ pub(crate) struct NodeDriverParts {
     pub(crate) location: String,
     pub(crate) io_workers: IoWorkers,
     pub(crate) scheduler: RequestScheduler<NodeEvent>,
-    pub(crate) fetches: FetchQueue<Box<RequestEnvelope>>,
+    pub(crate) memory: Arc<SharedMemory>,
+    pub(crate) turns_clients_away: Arc<AtomicBool>,
     pub(crate) cluster_id: Option<String>,
     pub(crate) cluster_io: Option<ClusterIo>,
     pub(crate) metrics: Arc<ServerMetrics>,
@@ -120,7 +124,8 @@ impl NodeDriver {
             location,
             io_workers,
             scheduler,
-            fetches,
+            memory,
+            turns_clients_away,
             cluster_id,
             cluster_io,
             metrics,
@@ -148,8 +153,9 @@ impl NodeDriver {
             phase,
             pending_requests: PendingRequests::default(),
             scheduler,
-            descriptions: DescriptionQueues::like(&fetches),
-            fetches,
+            memory,
+            queued: BTreeMap::new(),
+            turns_clients_away,
             cluster_id,
             inline_results: VecDeque::new(),
             node_id,
@@ -180,25 +186,13 @@ impl NodeDriver {
     fn handle_event(&mut self, event: NodeEvent) {
         let input = match event {
             NodeEvent::RequestEnvelope(envelope)
-                if matches!(envelope.request, Request::Fetch(_) | Request::ShareFetch(_)) =>
+                if envelope
+                    .demand
+                    .is_empty(envelope.charge.id.class, || self.node.view().request_memory()) =>
             {
-                self.fetches.push(envelope.conn, envelope);
-                self.admit_fetches();
-                if !self.fetches.is_empty() {
-                    drop(self.metrics.overload.fetch_memory.wait());
-                }
-                return;
+                self.register_request(*envelope)
             }
-            NodeEvent::RequestEnvelope(envelope) if envelope.request.describes_state() => {
-                let is_narrow = envelope.request.is_narrow_description();
-                self.descriptions.select(is_narrow).push(envelope.conn, envelope);
-                self.admit_descriptions();
-                if !self.descriptions.is_empty() {
-                    drop(self.metrics.overload.fetch_memory.wait());
-                }
-                return;
-            }
-            NodeEvent::RequestEnvelope(envelope) => self.register_request(*envelope),
+            NodeEvent::RequestEnvelope(envelope) => return self.enqueue(envelope),
             NodeEvent::ProduceRejected { conn, request, code } => {
                 return self.node.on_produce_rejected(self.clock.now(), conn, *request, code);
             }
@@ -225,9 +219,9 @@ impl NodeDriver {
                 return;
             }
             NodeEvent::Closed(conn) => {
+                self.queued.extract_if(ChargeId::of(conn), |_, _| true).for_each(drop);
+                self.memory.with(|memory| memory.on_closed(conn));
                 self.pending_requests.remove_connection(conn);
-                self.fetches.remove_connection(conn);
-                self.descriptions.remove_connection(conn);
                 Input::ConnectionClosed { conn }
             }
         };
@@ -263,43 +257,44 @@ impl NodeDriver {
         }
     }
 
-    /// Passes to the node the Fetch requests for which there is memory. Returns whether there was one.
-    fn admit_fetches(&mut self) -> bool {
-        let mut any = false;
-        while let Some((mut envelope, max_bytes)) =
-            self.fetches.pop(self.node.view().fetch_memory_bytes())
-            && !self.is_over()
-        {
-            match &mut envelope.request {
-                Request::Fetch(fetch) => fetch.max_bytes = fetch.max_bytes.min(max_bytes),
-                Request::ShareFetch(fetch) => {
-                    fetch.max_bytes = fetch.max_bytes.min(max_bytes.max(1));
-                }
-                _ => {}
-            }
-            let conn = envelope.conn;
-            let reserved = self.node.view().fetch_memory_bytes();
-            let input = self.register_request(*envelope);
-            self.feed(input);
-            if self.node.view().fetch_memory_bytes() > reserved {
-                self.fetches.on_read_started(conn);
-            }
-            any = true;
+    fn enqueue(&mut self, mut envelope: Box<RequestEnvelope>) {
+        let (id, demand) = (envelope.charge.id, envelope.demand);
+        envelope.charge.with(|memory, id| memory.enqueue(id, demand));
+        self.queued.insert(id, envelope);
+        self.admit_for_memory();
+        if self.queued.contains_key(&id) {
+            let overload = &self.metrics.overload;
+            drop(
+                if demand.needs_room { &overload.fetch_memory } else { &overload.request_memory }
+                    .wait(),
+            );
         }
-        any
     }
 
-    /// Like [`Self::admit_fetches`], for the requests that describe stored state.
-    fn admit_descriptions(&mut self) -> bool {
+    /// Passes to the node the queued requests for which there is memory. Returns whether there was one.
+    fn admit_for_memory(&mut self) -> bool {
         let mut any = false;
-        while !self.descriptions.is_empty()
-            && let Some(envelope) =
-                self.descriptions.pop(self.node.view().description_memory_bytes())
-            && !self.is_over()
+        while !self.is_over()
+            && let before = self.node.view().request_memory()
+            && let Some(admitted) = self.memory.with(|memory| memory.admit(before))
         {
+            any = true;
+            let Admitted { id, fetch_state_excess, .. } = admitted;
+            if fetch_state_excess > 0 {
+                self.feed(Input::ReleaseFetchState { bytes: fetch_state_excess });
+            }
+            let Some(mut envelope) = self.queued.remove(&id) else {
+                self.memory.wake(id);
+                continue;
+            };
+            admitted.limit_response(&mut envelope.request);
+            let demand = envelope.demand;
             let input = self.register_request(*envelope);
             self.feed(input);
-            any = true;
+            let after = self.node.view().request_memory();
+            if demand.waits_for_clients {
+                self.memory.with(|memory| memory.on_waiting(id, after.reads > before.reads));
+            }
         }
         any
     }
@@ -320,10 +315,11 @@ impl NodeDriver {
     }
 
     fn register_request(&mut self, envelope: RequestEnvelope) -> Input {
-        let RequestEnvelope { conn, version, client_id, request, size_class, reply, .. } = envelope;
-        let is_narrow_description = request.is_narrow_description();
-        let kind = RequestKind { version, is_small: size_class.is_small(), is_narrow_description };
-        let id = self.pending_requests.register(conn, kind, reply);
+        let RequestEnvelope { version, client_id, request, size_class, reply, charge, .. } =
+            envelope;
+        let conn = charge.id.conn;
+        let kind = RequestKind { version, is_small: size_class.is_small() };
+        let id = self.pending_requests.register(kind, charge, reply);
         Input::Request { id, conn, version, client_id, request }
     }
 
@@ -338,19 +334,7 @@ impl NodeDriver {
     fn complete_request(&mut self, id: RequestId, reply: RequestOutcome) {
         let node = &self.node;
         let clock = &self.clock;
-        let memory = match (&reply, self.pending_requests.kind(id)) {
-            (RequestOutcome::Respond(response, _), Some(kind)) => {
-                let has_records = matches!(response, Response::Fetch(_) | Response::ShareFetch(_));
-                let queue = if has_records {
-                    &mut self.fetches
-                } else {
-                    self.descriptions.select(kind.is_narrow_description)
-                };
-                queue.reserve(response, kind.version)
-            }
-            _ => None,
-        };
-        self.pending_requests.complete(id, reply, memory, |conn| {
+        self.pending_requests.complete(id, reply, |conn| {
             let until = node.view().muted_until(conn)?;
             (until > clock.now().at).then(|| clock.instant(until))
         });
@@ -492,7 +476,10 @@ impl NodeDriver {
     fn respond(&mut self, id: RequestId, mut response: Response) {
         let files = self.io_workers.files();
         disk_usage::fill_in(files, &mut response);
-        let free_bytes = || self.fetches.free_bytes(self.node.view().fetch_memory_bytes());
+        let free_bytes = || {
+            let node = self.node.view().request_memory();
+            self.memory.with(|memory| memory.room(RequestClass::Fetch, node))
+        };
         let reply = match file_regions::open(files, &mut response, free_bytes) {
             Ok(opened) => RequestOutcome::Respond(response, opened),
             Err(reason) => RequestOutcome::Disconnect(reason),
@@ -502,6 +489,7 @@ impl NodeDriver {
 
     fn on_ready(&mut self) {
         self.starting = false;
+        self.turns_clients_away.store(false, Ordering::Relaxed);
         std::mem::take(&mut self.lookups).into_iter().for_each(|one| self.look_up_credential(one));
         self.warn_about_unenforced_metadata();
         let cluster_id = self.node.view().cluster_id().unwrap_or_default();
@@ -582,6 +570,9 @@ impl NodeDriver {
             meter.set_format(view.bucket_format());
             meter.set_membership(view.is_in_bucket(), view.members(), self.node_id);
         }
+        if self.starting {
+            self.turns_clients_away.store(view.turns_waiting_clients_away(), Ordering::Relaxed);
+        }
         if let Some(hooks) = &self.hooks {
             hooks.after_step(&view);
         }
@@ -618,6 +609,8 @@ impl StateMachine for NodeDriver {
                 self.feed(Input::Recompressed { id, done });
             }
             QueuedInput::Urgent(UrgentInput::Cluster(news)) => self.feed(Input::Cluster(news)),
+            // The queues are checked after every input.
+            QueuedInput::Urgent(UrgentInput::MemoryChanged) => {}
             QueuedInput::Urgent(UrgentInput::Stop) => {
                 self.after_release(None, |driver| driver.feed(Input::Stop));
             }
@@ -648,7 +641,7 @@ impl StateMachine for NodeDriver {
         }
         let ahead = self.clock.ahead();
         let now = self.clock.at();
-        let admitted = self.admit_queued(now) | self.admit_fetches() | self.admit_descriptions();
+        let admitted = self.admit_queued(now) | self.admit_for_memory();
         if admitted && self.is_over() {
             return true;
         }
@@ -678,6 +671,7 @@ pub(crate) async fn own(
 ) {
     let mut clock = driver.clock.clone();
     let mut phase = driver.phase.clone();
+    let memory = Arc::clone(&driver.memory);
     driver.feed(Input::Start);
     node.install(driver);
     while !node.drive_as_owner() {
@@ -692,6 +686,8 @@ pub(crate) async fn own(
             biased;
             () = reached(&mut phase, LifecycleState::Kill) => break,
             () = node.woken() => {}
+            // This fails only if the node has stopped.
+            () = memory.changed.notified() => drop(node.submit_to_owner(UrgentInput::MemoryChanged)),
             () = timer => node.clear_alarm(),
             () = clock.offset_changed() => node.clear_alarm(),
         }

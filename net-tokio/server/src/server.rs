@@ -30,7 +30,6 @@ use crate::config::listener_security::ListenerSecurity;
 use crate::config::{BoundListener, ServerConfig};
 use crate::dispatch::combiner::Combiner;
 use crate::dispatch::events::{NodeNotice, UrgentInput};
-use crate::dispatch::fetch_memory::FetchQueue;
 use crate::dispatch::io_workers::IoWorkers;
 use crate::dispatch::scheduler::RequestScheduler;
 pub use crate::error::{ExitCause, ServeError};
@@ -285,6 +284,8 @@ impl RunningServer {
         let queued_max = usize::try_from(broker.queued_max_requests).unwrap_or(1);
         let cluster_config = ClusterIoConfig::read(settings)?;
         broker.given_others.extend(cluster_config.iter().filter_map(ClusterIoConfig::journal));
+        let is_clustered = cluster_config.is_some();
+        broker.limits = settings.node_limits(is_clustered);
         let node = Arc::new(Combiner::new(queued_max));
         let (notice, notices) = mpsc::unbounded_channel();
         let names = served.into_iter().map(|served| served.name);
@@ -300,8 +301,6 @@ impl RunningServer {
             Arc::clone(&metrics),
             hooks.clone(),
         ));
-        let has_authorizer = broker.authorizer_class_name.is_some();
-        let is_clustered = cluster_config.is_some();
         let started = cluster_config.map(|config| {
             let files = Arc::clone(&env.files);
             let metrics = Arc::clone(&metrics);
@@ -311,17 +310,17 @@ impl RunningServer {
         workers.extend(worker);
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
-        let inflight_bytes = usize::try_from(broker.verdict_inflight_bytes).unwrap_or(usize::MAX);
         let locks =
             settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
         let driver = NodeDriver::new(NodeDriverParts {
+            has_authorizer: broker.authorizer_class_name.is_some(),
             node: new_node(settings, broker, locks.as_ref())?,
             node_id: settings.broker.node_id,
-            has_authorizer,
             location: storage_option(settings),
             io_workers,
             scheduler,
-            fetches: FetchQueue::new(inflight_bytes, Arc::clone(&context.response_memory)),
+            memory: Arc::clone(&context.memory),
+            turns_clients_away: Arc::clone(&context.turns_clients_away),
             cluster_id: settings.asked.cluster_id().map(str::to_owned),
             cluster_io,
             metrics,
@@ -500,8 +499,7 @@ fn new_node(
 ) -> Result<Node, ServeError> {
     let topics = settings.asked.declared_topics();
     let topics = topics.map_err(|error| ServeError::Unusable(error.to_string()))?;
-    let mut config = config.with_server_defaults();
-    config.limits = settings.node_limits(locks.is_some());
+    let config = config.with_server_defaults();
     let mut node = match locks {
         Some(locks) => Node::in_bucket(config, locks.names.clone()),
         None => Node::new(config),

@@ -4,10 +4,11 @@ use std::net::TcpStream;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::fetch_request::{FetchPartition, FetchTopic};
+use kacrab_protocol::generated::list_offsets_request::ListOffsetsTopic;
 use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestTopic;
 use kacrab_protocol::generated::{
-    DescribeGroupsRequestData, FetchRequestData, MetadataRequestData, OffsetFetchRequestData,
-    PartitionProduceData, ProduceRequestData, TopicProduceData,
+    DescribeGroupsRequestData, FetchRequestData, ListOffsetsRequestData, MetadataRequestData,
+    OffsetFetchRequestData, PartitionProduceData, ProduceRequestData, TopicProduceData,
 };
 use verdict_core::batch::{BatchBuilder, Compression, recompressed};
 use verdict_core::in_memory::requests::{creatable_topic, create_topics};
@@ -44,9 +45,21 @@ fn call(stream: &mut TcpStream, version: i16, request: &Request) -> std::io::Res
 
 /// Writes a record of each size to a partition of its own, and returns the error codes.
 fn produce(stream: &mut TcpStream, version: i16, codec: Compression, sizes: &[usize]) -> Vec<i16> {
-    let partitions = (0..).zip(sizes).map(|(index, bytes)| {
+    let batches = sizes.iter().map(|bytes| {
         let mut batch = BatchBuilder::new(-1);
         batch.push(None, Some(&vec![7; *bytes]), &[]);
+        batch
+    });
+    produce_batches(stream, version, codec, batches)
+}
+
+fn produce_batches(
+    stream: &mut TcpStream,
+    version: i16,
+    codec: Compression,
+    batches: impl IntoIterator<Item = BatchBuilder>,
+) -> Vec<i16> {
+    let partitions = (0..).zip(batches).map(|(index, batch)| {
         let records =
             Some(recompressed(&batch.build(), codec, None).expect("valid").bytes().clone());
         PartitionProduceData::default().with_index(index).with_records(records)
@@ -62,7 +75,7 @@ fn produce(stream: &mut TcpStream, version: i16, codec: Compression, sizes: &[us
 }
 
 #[test]
-fn record_that_is_larger_than_the_journal_and_the_pool_is_stored() {
+fn record_that_is_larger_than_the_journal_and_the_budget_is_stored() {
     let (_broker, mut stream) = broker();
     for codec in [Compression::None, Compression::Zstd] {
         assert_eq!(produce(&mut stream, 9, codec, &[7 * MIB, 100]), [0, 0]);
@@ -74,7 +87,7 @@ fn only_the_record_that_exceeds_the_memory_is_rejected() {
     let (_broker, mut stream) = broker();
     for (version, codec) in [(7, Compression::None), (9, Compression::None), (9, Compression::Zstd)]
     {
-        assert_eq!(produce(&mut stream, version, codec, &[9 * MIB, 100]), [MESSAGE_TOO_LARGE, 0]);
+        assert_eq!(produce(&mut stream, version, codec, &[17 * MIB, 100]), [MESSAGE_TOO_LARGE, 0]);
     }
 }
 
@@ -93,7 +106,7 @@ fn request_that_could_never_fit_closes_its_connection() {
 #[test]
 fn waiting_fetches_do_not_keep_a_producer_waiting_for_memory() {
     let (broker, mut stream) = broker();
-    // Each request is charged more than the pool has.
+    // Each request is charged more than its budget.
     let partitions = (0..1_500).map(|_| FetchPartition::default().with_partition(2));
     let topic = FetchTopic::default().with_topic(TOPIC).with_partitions(partitions.collect());
     let fetch = FetchRequestData::default().with_max_wait_ms(i32::MAX).with_min_bytes(i32::MAX);
@@ -107,6 +120,40 @@ fn waiting_fetches_do_not_keep_a_producer_waiting_for_memory() {
     for _ in 0..5 {
         assert_eq!(produce(&mut stream, 9, Compression::None, &[2 * MIB]), [0]);
     }
+}
+
+#[test]
+fn request_behind_a_waiting_fetch_keeps_no_other_waiting() {
+    let (broker, mut stream) = broker();
+    let topic = FetchTopic::default().with_topic(TOPIC).with_partitions(vec![Default::default()]);
+    let fetch = FetchRequestData::default().with_max_wait_ms(i32::MAX).with_min_bytes(i32::MAX);
+    let fetch = Request::Fetch(fetch.with_topics(vec![topic]));
+    let topic =
+        ListOffsetsTopic::default()
+            .with_name(TOPIC)
+            .with_partitions(vec![Default::default(); 1_500]);
+    let list = ListOffsetsRequestData::default().with_replica_id(-1).with_topics(vec![topic]);
+    let list = Request::ListOffsets(list);
+    let _waiting = [(); 4].map(|()| {
+        let mut stream = connection::plain(&broker.bootstrap());
+        for (request, version) in [(&fetch, 11), (&list, 5)] {
+            let request = client::encode_request(request, version, 0, None).expect("valid");
+            std::io::Write::write_all(&mut stream, &request).expect("sent");
+        }
+        stream
+    });
+    for _ in 0..5 {
+        assert_eq!(produce(&mut stream, 9, Compression::None, &[2 * MIB]), [0]);
+        call(&mut stream, 5, &list).expect("a response");
+    }
+}
+
+#[test]
+fn batch_that_decompresses_to_more_than_the_largest_request_is_stored() {
+    let (_broker, mut stream) = broker();
+    let mut batch = BatchBuilder::new(-1);
+    (0..14).for_each(|_| batch.push(None, Some(&vec![7; MIB]), &[]));
+    assert_eq!(produce_batches(&mut stream, 9, Compression::Zstd, [batch]), [0]);
 }
 
 /// Sends DescribeGroups on a new connection, and does not read the response.
@@ -129,7 +176,7 @@ fn unread_description_of_many_groups_keeps_no_application_waiting() {
     let mut application = connection::plain(&broker.bootstrap());
     let metadata = Request::Metadata(MetadataRequestData::default());
     call(&mut application, 9, &metadata).expect("a response");
-    // This request is larger than the pool.
+    // This request is larger than its budget.
     assert_eq!(produce(&mut application, 9, Compression::None, &[2 * MIB]).len(), 1);
     // The broker would have closed this connection if a request had waited for its memory.
     assert!(connection::frame(&mut tool).expect("the whole response").len() > 16 * MIB);
@@ -139,9 +186,52 @@ fn unread_description_of_many_groups_keeps_no_application_waiting() {
 fn waiting_description_of_many_groups_keeps_no_producer_waiting() {
     let broker = FaultyBroker::start_with(&[("verdict.inflight.bytes", "1048576")]);
     let fault = broker.fault(&Fault::at_request("DescribeGroups", "block"));
-    // Both requests are charged more than the pool has.
+    // Both requests are charged more than its budget.
     let _tool = describe_groups(&broker.bootstrap(), 2_000, 20);
     assert!(broker.wait_for(fault, TIMEOUT).struck);
     let mut application = connection::plain(&broker.bootstrap());
     assert_eq!(produce(&mut application, 9, Compression::None, &[2 * MIB]).len(), 1);
+}
+
+#[test]
+fn records_of_producers_that_close_without_acks_are_all_stored() {
+    const PRODUCERS: usize = 8;
+    const REQUESTS: usize = 30;
+    let (broker, mut stream) = broker();
+    let mut batch = BatchBuilder::new(-1);
+    batch.push(None, Some(&vec![7; 400_000]), &[]);
+    let partition =
+        PartitionProduceData::default().with_records(Some(batch.build().bytes().clone()));
+    let topic = TopicProduceData::default().with_name(TOPIC).with_partition_data(vec![partition]);
+    let data = ProduceRequestData::default().with_acks(0).with_topic_data(vec![topic]);
+    let request = client::encode_produce(&data, 9, 0, None).expect("valid");
+    std::thread::scope(|scope| {
+        for _ in 0..PRODUCERS {
+            scope.spawn(|| {
+                let mut stream = connection::plain(&broker.bootstrap());
+                (0..REQUESTS)
+                    .for_each(|_| std::io::Write::write_all(&mut stream, &request).expect("sent"));
+                stream.shutdown(std::net::Shutdown::Write).expect("the stream is open");
+                // The broker closes its side once it has handled the requests.
+                assert!(connection::frame(&mut stream).is_err());
+            });
+        }
+    });
+    let frame = connection::round_trip(
+        &mut stream,
+        &client::encode_produce(&data.with_acks(-1), 9, 0, None).expect("valid"),
+    );
+    let (_, response) =
+        client::decode_response(0, 9, frame.expect("a response").into()).expect("valid");
+    let Response::Produce(response) = response else { panic!("unexpected response type") };
+    assert_eq!(
+        response.responses[0].partition_responses[0].base_offset,
+        (PRODUCERS * REQUESTS) as i64
+    );
+}
+
+#[test]
+fn request_whose_batches_together_exceed_the_journal_is_stored() {
+    let (_broker, mut stream) = broker();
+    assert_eq!(produce(&mut stream, 9, Compression::None, &[900_000; 3]), [0; 3]);
 }

@@ -29,9 +29,11 @@ fn api_versions(correlation_id: i32) -> bytes::Bytes {
 
 /// Encodes a request that is large enough to need memory from the pool.
 fn pooled_request(correlation_id: i32) -> bytes::Bytes {
-    let request = Request::ApiVersions(ApiVersionsRequest::default());
-    client::encode_request(&request, 2, correlation_id, Some(&"c".repeat(20_000)))
-        .expect("encodable")
+    // The broker ignores trailing bytes after an ApiVersions request.
+    let mut frame = api_versions(correlation_id).to_vec();
+    frame.resize(100_004, 0);
+    frame[..4].copy_from_slice(&100_000_u32.to_be_bytes());
+    frame.into()
 }
 
 /// Reads the next response and returns its correlation id.
@@ -145,7 +147,7 @@ fn small_request_is_served_while_other_requests_hold_all_memory() {
         .with_topics(vec![topic]);
     let large =
         client::encode_request(&Request::Fetch(fetch), 12, 0, Some(&"c".repeat(30_000))).unwrap();
-    // One has the pool, and one exceeds it. Their time does not pass.
+    // Each exceeds its budgets. Their time does not pass.
     let mut waiting = [connect(&broker), connect(&broker)];
     waiting.iter_mut().for_each(|stream| stream.write_all(&large).unwrap());
     clock.wait_for_requests(2);
@@ -186,7 +188,7 @@ fn announced_frame_sizes_do_not_block_other_clients() {
     let mut claims: Vec<TcpStream> = (0..100).map(|_| connect(&broker)).collect();
     for stream in &mut claims {
         stream.write_all(&100_000_000_u32.to_be_bytes()).expect("written");
-        stream.write_all(&[0; 10]).expect("written");
+        stream.write_all(&pooled_request(0)[4..2_000]).expect("written");
     }
     let mut other = connect(&broker);
     for id in 0..10 {
@@ -202,7 +204,7 @@ fn stalled_frames_release_their_memory_on_disconnect() {
     let mut stalled: Vec<TcpStream> = (0..8).map(|_| connect(&broker)).collect();
     for stream in &mut stalled {
         stream.write_all(&50_000_000_u32.to_be_bytes()).expect("written");
-        stream.write_all(&vec![0; 200_000]).expect("written");
+        stream.write_all(&pooled_request(0)[4..]).expect("written");
     }
     let mut other = connect(&broker);
     drop(stalled);

@@ -36,14 +36,14 @@ fn read_response_size(stream: &mut TcpStream) -> usize {
 fn stalled_senders_are_disconnected_when_others_wait_for_memory() {
     let broker = TestBroker::start_with(&[("verdict.inflight.bytes", "1000000")]);
     let mut stalled: Vec<TcpStream> = (0..6).map(|_| connect(&broker)).collect();
-    for stream in &mut stalled {
-        stream.write_all(&50_000_000_u32.to_be_bytes()).expect("written");
-        stream.write_all(&vec![0; 400_000]).expect("written");
-    }
     let request = Request::ApiVersions(ApiVersionsRequest::default());
-    // A smaller request would not wait for memory.
-    let client_id = "c".repeat(30_000);
-    let request = client::encode_request(&request, 2, 1, Some(&client_id)).expect("encodable");
+    // A smaller request would not wait for memory. The broker ignores the trailing bytes.
+    let mut request = client::encode_request(&request, 2, 1, None).expect("encodable").to_vec();
+    request.resize(100_004, 0);
+    request[..4].copy_from_slice(&100_000_u32.to_be_bytes());
+    for stream in &mut stalled {
+        stream.write_all(&request[..90_000]).expect("written");
+    }
     let mut other = connect(&broker);
     for _ in 0..10 {
         other.write_all(&request).expect("written");

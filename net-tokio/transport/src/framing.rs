@@ -81,6 +81,20 @@ impl FrameReader {
         }
     }
 
+    /// Returns the first `count` bytes of the frame whose length [`Self::length`] returned, and reads little more.
+    pub async fn peek<R>(&mut self, stream: &mut R, count: usize) -> Result<&[u8], FrameError>
+    where
+        R: AsyncRead + Unpin,
+    {
+        while self.buffer.len() < PREFIX + count {
+            self.reserve();
+            if stream.read_buf(&mut self.buffer).await? == 0 {
+                return Err(FrameError::Truncated);
+            }
+        }
+        Ok(&self.buffer[PREFIX..PREFIX + count])
+    }
+
     /// Reserves capacity for a read, reusing the current allocation while it has enough left.
     fn reserve(&mut self) {
         if self.buffer.capacity() - self.buffer.len() < READ_CAPACITY_MIN {

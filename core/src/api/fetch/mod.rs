@@ -201,7 +201,9 @@ fn resolve_session(
     });
     let now_ms = broker.now.at.as_ms();
     let by_id = version >= TOPIC_ID_VERSION;
+    let bytes_max = waiting::session_bytes_max(broker);
     let sessions = &mut broker.api.fetch_sessions;
+    sessions.set_bytes_max(bytes_max);
     let next =
         sessions.update(now_ms, id, epoch, by_id, requested_partitions(request), forgotten)?;
     Ok(next

@@ -240,6 +240,8 @@ fn create_session(broker: &mut ApiBroker, version: i16, fetch: &DelayedFetch) ->
         })
     });
     let by_id = version >= TOPIC_ID_VERSION;
+    let bytes_max = super::waiting::session_bytes_max(broker);
+    broker.api.fetch_sessions.set_bytes_max(bytes_max);
     broker.api.fetch_sessions.create(now_ms, limits, by_id, parts)
 }
 

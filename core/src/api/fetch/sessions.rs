@@ -31,7 +31,7 @@ pub(super) const FINAL_EPOCH: i32 = -1;
 /// sessions.
 const PARTITIONS_MAX: usize = 1 << 20;
 /// The memory of a cached partition.
-const PARTITION_BYTES: u64 = 256;
+const PARTITION_BYTES: usize = 256;
 
 /// The maximum length of a cached topic name, in bytes. It is slightly above the limit for topic
 /// names, so that a name that is only a little too long does not cost the client its session.
@@ -159,10 +159,22 @@ impl FetchSessionCache {
         }
     }
 
-    /// Lowers the limit on cached partitions to what fits into `bytes`.
-    pub(crate) fn with_memory(self, bytes: u64) -> Self {
-        let partitions = usize::try_from(bytes / PARTITION_BYTES).unwrap_or(usize::MAX);
-        Self { partitions_max: partitions.clamp(PARTITIONS_MAX >> 6, PARTITIONS_MAX), ..self }
+    /// Lets the sessions grow to `bytes`.
+    pub(super) fn set_bytes_max(&mut self, bytes: usize) {
+        let partitions = (bytes / PARTITION_BYTES).clamp(PARTITIONS_MAX >> 6, PARTITIONS_MAX);
+        self.partitions_max = partitions.max(self.partitions);
+    }
+
+    pub(in crate::api) const fn memory_bytes(&self) -> usize {
+        self.partitions * PARTITION_BYTES
+    }
+
+    /// Ends the sessions that were used least recently, until the others fit into `bytes`.
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        while self.memory_bytes() > bytes {
+            let &(_, oldest) = self.by_last_use.first().expect("a session has the memory");
+            self.remove(oldest);
+        }
     }
 
     /// Removes the session with this id, if it exists.

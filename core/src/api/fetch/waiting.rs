@@ -3,8 +3,8 @@
 //! The result of a partition is several times as large as its request, and the next evaluation computes it
 //! again. A waiting topic is therefore *compact*: it has only a [`WatchedPartition`] for each partition.
 //!
-//! The large fetches, and those of share groups, have one limit. If they exceed it, the oldest ones get their response early, so that
-//! no request waits for their memory.
+//! The large fetches, those of share groups and the fetch sessions use the [shared work](crate::request_memory) that is
+//! free. They give it back on demand, so that no request waits for their memory.
 
 use alloc::vec::Vec;
 
@@ -19,9 +19,9 @@ use super::sessions::CachedPartition;
 use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::state::ApiBroker;
 use crate::broker::{BrokerTimer, OpenPartitions};
-use crate::config::BrokerConfig;
 use crate::io::RequestId;
 use crate::mark;
+use crate::request_memory::Budgets;
 use crate::store::Store;
 use crate::types::PartitionId;
 
@@ -33,14 +33,11 @@ const SMALL_FETCH_BYTES: usize = 32 << 10;
 /// `fetch.max.wait.ms`.
 const MUTE_MS_MAX: u64 = 500;
 
-/// Returns the limit on the memory of the large fetches, and separately on that of the sessions. A small broker
-/// has less to spare, because its fixed needs take a larger part.
-pub(in crate::api) fn bytes_max(config: &BrokerConfig) -> u64 {
-    const SMALL_BROKER_BYTES: u64 = 16 << 20;
-    let bytes = config.verdict_inflight_bytes;
-    bytes
-        .saturating_mul(2)
-        .saturating_add(bytes.saturating_sub(SMALL_BROKER_BYTES).saturating_mul(3))
+/// Returns the memory that fetch sessions may grow to. They leave a quarter of the shared work free, or
+/// every large request would end some.
+pub(super) fn session_bytes_max(broker: &ApiBroker) -> usize {
+    let bytes = Budgets::new(&broker.config).shared_work() / 4 * 3;
+    bytes.saturating_sub(broker.api.purgatory.large_fetches.bytes)
 }
 
 /// Returns the memory of a request, apart from its records.
@@ -92,18 +89,21 @@ pub(super) fn begin(broker: &mut ApiBroker, id: RequestId, fetch: &mut DelayedFe
 /// Counts the memory of a Fetch or a ShareFetch that begins to wait.
 pub(in crate::api) fn reserve(broker: &mut ApiBroker, id: RequestId, bytes: usize) {
     if bytes > SMALL_FETCH_BYTES {
-        make_room(broker, bytes);
+        let limit = Budgets::new(&broker.config).shared_work();
+        release_fetch_state(broker, (broker.api.fetch_state_bytes() + bytes).saturating_sub(limit));
         let large = &mut broker.api.purgatory.large_fetches;
         large.by_age.insert(id, bytes);
         large.bytes += bytes;
     }
 }
 
-/// Ends the wait of the oldest large fetches, until another one fits.
-fn make_room(broker: &mut ApiBroker, bytes: usize) {
-    let limit = usize::try_from(bytes_max(&broker.config)).unwrap_or(usize::MAX);
+/// Frees `bytes`. Sessions go first, because a consumer without one only sends larger requests. Then the
+/// oldest large fetches get their response early.
+pub(crate) fn release_fetch_state(broker: &mut ApiBroker, bytes: usize) {
+    let limit = broker.api.fetch_state_bytes().saturating_sub(bytes);
     let purgatory = &mut broker.api.purgatory;
-    while purgatory.large_fetches.bytes + bytes > limit
+    broker.api.fetch_sessions.shrink_to(limit.saturating_sub(purgatory.large_fetches.bytes));
+    while purgatory.large_fetches.bytes > limit
         && let Some((&oldest, _)) = purgatory.large_fetches.by_age.first_key_value()
     {
         purgatory.large_fetches.remove(oldest);

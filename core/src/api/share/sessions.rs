@@ -25,6 +25,8 @@ pub(super) const PARTITIONS_MAX: usize = 100_000;
 /// The number of partitions up to which a session counts as part of its connection.
 pub(super) const SMALL_SESSION_PARTITIONS: usize = 128;
 const PARTITION_BYTES: usize = 64;
+/// `verdict.inflight.bytes` with a memory limit of 256 MiB.
+const SMALL_BROKER_BYTES: u64 = 16 << 20;
 
 impl SessionKey {
     pub(super) fn new(
@@ -88,7 +90,11 @@ pub(super) fn exceeds_memory(broker: &ApiBroker, partitions: usize) -> bool {
     }
     let sizes = broker.api.share.sessions.values().map(|session| session.partitions.len());
     let total: usize = sizes.filter(|size| *size > SMALL_SESSION_PARTITIONS).sum();
-    (total * PARTITION_BYTES) as u64 > crate::api::fetch::waiting::bytes_max(&broker.config)
+    // A small broker has less to spare, because its fixed needs take a larger part.
+    let unit = broker.config.verdict_inflight_bytes;
+    let above_small = unit.saturating_sub(SMALL_BROKER_BYTES);
+    (total * PARTITION_BYTES) as u64
+        > unit.saturating_mul(2).saturating_add(above_small.saturating_mul(3))
 }
 
 /// Handles the removal of a partition from a session. The member keeps the records that it has acquired.

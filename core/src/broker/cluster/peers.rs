@@ -34,9 +34,9 @@ use crate::wire::{Request, Response};
 const ADD_PARTITIONS: i16 = 5;
 /// The maximum number of in-flight requests of one kind to one broker. Each uses a connection.
 const IN_FLIGHT_MAX: usize = 32;
-/// The markers or verified partitions in one request. A receiver charges up to 15 kB for each, and a broker
-/// with the smallest memory limit rejects a request that it charges more than 16 MiB, again on every retry.
-const BATCH_PARTITIONS_MAX: usize = 500;
+/// The most that a receiver charges for one request, which is about 700 markers. It fits into the reserve of a
+/// broker with the smallest memory limit.
+const BATCH_BYTES_MAX: usize = 2 << 20;
 
 impl<A> Broker<A> {
     /// Sends a message to the broker that it is addressed to. Returns the message if it is for a
@@ -127,7 +127,7 @@ pub(crate) struct PeerRequests {
     pub(in crate::broker) process: u64,
     /// The [`MarkerOrigin::generation`] for each broker, if it is not 0.
     marker_generations: ChunkMap<NodeId, u64>,
-    /// A lower limit than [`BATCH_PARTITIONS_MAX`], with which a small simulation splits its requests too.
+    /// The most messages in one request, with which a small simulation splits its requests too.
     pub(in crate::broker) step_items: Option<NonZeroUsize>,
 }
 
@@ -220,9 +220,8 @@ impl PeerRequests {
             let pending = PeerRequest::Call { to, id: call.id };
             return Some(self.send_request(to, call.version, call.request, pending));
         }
-        let partitions_max =
-            self.step_items.map_or(usize::MAX, usize::from).min(BATCH_PARTITIONS_MAX);
-        let mut room = partitions_max.saturating_sub(partition_count(&message));
+        let messages_max = self.step_items.map_or(usize::MAX, usize::from);
+        let mut room = BATCH_BYTES_MAX.saturating_sub(charged_bytes(&message));
         let mut batch = alloc::vec![message];
         for other in messages.take_all() {
             let is_of_kind = match other {
@@ -230,9 +229,10 @@ impl PeerRequests {
                 Message::Verify(_) => !marker,
                 _ => false,
             };
-            if is_of_kind && partition_count(&other) <= room && destination(&other) == Some(to) {
+            let fits = is_of_kind && batch.len() < messages_max && charged_bytes(&other) <= room;
+            if fits && destination(&other) == Some(to) {
                 mark!(PeerRequestBatched);
-                room -= partition_count(&other);
+                room -= charged_bytes(&other);
                 batch.push(other);
             } else {
                 messages.send(other);
@@ -368,14 +368,20 @@ impl PeerRequests {
     }
 }
 
-/// Returns how much of a request a marker or a verification takes.
-fn partition_count(message: &Message) -> usize {
+/// Returns an upper bound on what a receiver [charges](crate::wire::CheckedRequest) for a message.
+fn charged_bytes(message: &Message) -> usize {
+    const TEXT_FACTOR: usize = 12;
+    let name_bytes = |to: &TopicPartition| TEXT_FACTOR * to.topic.as_str().len();
     match message {
-        // A receiver charges as much for 512 bytes of an id as for a partition.
         Message::Verify(request) => {
-            request.partitions.len().max(1) + request.transactional_id.len() / 512
+            let topics = request.partitions.chunk_by(|one, other| one.topic == other.topic);
+            let topic_bytes = |it: &[TopicPartition]| 3_000 + name_bytes(&it[0]) + 1_350 * it.len();
+            1_600
+                + TEXT_FACTOR * request.transactional_id.len()
+                + topics.map(topic_bytes).sum::<usize>()
         }
-        _ => 1,
+        Message::WriteMarker { to, .. } => 2_900 + name_bytes(to),
+        _ => unreachable!("only markers and verifications share a request"),
     }
 }
 
@@ -477,6 +483,18 @@ mod tests {
         requests
     }
 
+    /// Asserts that the requests fit into the smallest reserve, and are not much smaller.
+    fn assert_split(requests: &[Request], version: i16) {
+        let charge = |request| {
+            let frame = crate::wire::client::encode_request(request, version, 0, None).unwrap();
+            let checked = crate::wire::CheckedRequest::new(frame.slice(4..), &Default::default());
+            checked.unwrap().memory_bytes
+        };
+        let charges = Vec::from_iter(requests.iter().map(charge));
+        assert!(charges.len() > 1 && charges[0] > BATCH_BYTES_MAX / 2, "{charges:?}");
+        assert!(charges.iter().all(|it| *it <= BATCH_BYTES_MAX), "{charges:?}");
+    }
+
     #[test]
     fn markers_are_split_into_requests_that_are_in_flight_together() {
         let marker = TxnMarker {
@@ -486,35 +504,31 @@ mod tests {
             coordinator_epoch: 5,
             transaction_version: 2,
         };
-        let requests = requests_for((0..1_200).map(|partition| Message::WriteMarker {
-            to: TopicPartition::new("t", partition),
-            marker,
-            reply: MarkerReply::Coordinator(MarkerToken(partition.unsigned_abs().into())),
-        }));
-        let count = |request| match request {
-            Request::WriteTxnMarkers(data) => data.markers.len(),
-            _ => 0,
-        };
-        assert_eq!(Vec::from_iter(requests.into_iter().map(count)), [500, 500, 200]);
+        for topic in ["t", &"t".repeat(249)] {
+            let requests = requests_for((0..2_000).map(|partition| Message::WriteMarker {
+                to: TopicPartition::new(topic, partition),
+                marker,
+                reply: MarkerReply::Coordinator(MarkerToken(partition.unsigned_abs().into())),
+            }));
+            assert_split(&requests, MARKERS_V2);
+        }
     }
 
     #[test]
-    fn verifications_are_split_by_their_partitions() {
-        let requests = requests_for([600, 300, 200, 1].into_iter().map(|partitions| {
-            Message::Verify(VerifyRequest {
+    fn verifications_are_split_by_their_size() {
+        for (id_bytes, partitions) in [(1, 1), (1, 100), (30_000, 1)] {
+            let request = VerifyRequest {
                 verify: VerifyId(1),
-                transactional_id: "x".into(),
+                transactional_id: "x".repeat(id_bytes),
                 producer_id: 7,
                 producer_epoch: 3,
                 partitions: (0..partitions).map(|it| TopicPartition::new("t", it)).collect(),
                 add: true,
-            })
-        }));
-        let count = |request| match request {
-            Request::AddPartitionsToTxn(data) => data.transactions.len(),
-            _ => 0,
-        };
-        assert_eq!(Vec::from_iter(requests.into_iter().map(count)), [1, 2, 1]);
+            };
+            let count = 3 * BATCH_BYTES_MAX / charged_bytes(&Message::Verify(request.clone()));
+            let requests = requests_for((0..count).map(|_| Message::Verify(request.clone())));
+            assert_split(&requests, ADD_PARTITIONS);
+        }
     }
 
     #[test]

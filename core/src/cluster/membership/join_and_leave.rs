@@ -65,6 +65,10 @@ pub(super) enum MembershipPhase {
 }
 
 impl MembershipPhase {
+    pub(super) const fn has_read_metadata(&self) -> bool {
+        !self.is_probing() && !matches!(self, Self::BucketUnusable | Self::ReadingMetadata)
+    }
+
     pub(super) const fn is_probing(&self) -> bool {
         matches!(self, Self::Starting | Self::Probing(_) | Self::ProbeFailed)
     }

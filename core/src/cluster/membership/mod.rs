@@ -259,6 +259,13 @@ impl Membership {
         self.led.on_job_done(self.now.at, number, done, &mut self.out);
     }
 
+    /// Returns whether the broker has read the metadata, and found no other member.
+    pub(crate) fn knows_that_it_is_alone(&self) -> bool {
+        let mut members = self.view.state.members().values();
+        self.view.phase.has_read_metadata()
+            && members.all(|it| it.registration.id == self.view.config.member.id)
+    }
+
     /// Returns the live brokers.
     pub(crate) fn brokers(&self) -> &[BrokerRegistration] {
         &self.brokers

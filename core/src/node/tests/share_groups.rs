@@ -470,7 +470,7 @@ fn open_large_session(node: &mut TestNode, conn: u64, member: &str, partitions: 
 #[test]
 fn oldest_large_share_fetch_gets_its_response_early_when_their_memory_is_full() {
     let mut node = start(&[]);
-    node.inner.broker.config.verdict_inflight_bytes = 300_000;
+    node.inner.broker.config.verdict_inflight_bytes = 133_000;
     let ids = [(1, "a"), (2, "b"), (3, "c")]
         .map(|(conn, member)| open_large_session(&mut node, conn, member, 1_000));
     node.pass_ms(100);

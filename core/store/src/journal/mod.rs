@@ -90,6 +90,8 @@ pub(crate) struct Journal {
     configured_bytes: u64,
     /// The bytes by which a turn may exceed the configured size. The files are enlarged for it.
     pub(crate) large_batch_bytes: u64,
+    /// The bytes by which the queue may exceed the configured size, for the last request before it is behind.
+    pub(crate) request_bytes: u64,
     /// The size of a file before the restart.
     previous_file_bytes: u64,
     files: [JournalFile; 2],
@@ -140,6 +142,7 @@ impl Journal {
             file_bytes,
             configured_bytes: file_bytes,
             large_batch_bytes: 0,
+            request_bytes: 0,
             previous_file_bytes: 0,
             allows_references,
             files: [JournalFile::default(); 2],
@@ -336,9 +339,14 @@ impl Journal {
         self.writing.is_none() && !self.waiting.is_empty()
     }
 
-    /// Returns the maximum total size of the queued turns, which is the size of one file.
+    /// Returns the maximum total size of the queued turns.
     const fn queued_bytes_max(&self) -> u64 {
-        self.configured_bytes
+        self.configured_bytes + self.request_bytes
+    }
+
+    /// Returns whether the turns that have not been written would fill a file.
+    pub(crate) const fn is_behind(&self) -> bool {
+        self.waiting_bytes + self.open_bytes >= self.configured_bytes
     }
 
     /// One very large turn must not take the room of the others.

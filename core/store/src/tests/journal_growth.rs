@@ -16,6 +16,7 @@ fn world() -> World {
         journal_bytes: BYTES_MAX,
         cache_bytes: 0,
         batch_bytes: BYTES_MAX,
+        request_bytes: 0,
     });
     world.create(0, "t");
     world.settle();

@@ -72,6 +72,8 @@ pub(super) struct Contents {
     pub(super) elements: usize,
     /// Those of the elements that are strings.
     pub(super) strings: usize,
+    /// Those of the elements that are numbers or UUIDs.
+    pub(super) numbers: usize,
     /// The bytes of record sets, which are never copied more than once.
     pub(super) record_bytes: usize,
 }
@@ -114,6 +116,7 @@ fn check(
     Ok(Contents {
         elements: elements - validator.elements - validator.single_bytes,
         strings: validator.strings,
+        numbers: validator.numbers,
         record_bytes: validator.record_bytes,
     })
 }
@@ -162,6 +165,7 @@ struct SchemaValidator<'a> {
     /// The number of elements that were single bytes.
     single_bytes: usize,
     strings: usize,
+    numbers: usize,
     record_bytes: usize,
     /// If it is set, collects the edits that make every string UTF-8.
     edits: Option<Vec<Edit>>,
@@ -177,6 +181,7 @@ impl<'a> SchemaValidator<'a> {
             elements,
             single_bytes: 0,
             strings: 0,
+            numbers: 0,
             record_bytes: 0,
             edits: None,
         }
@@ -246,7 +251,7 @@ impl<'a> SchemaValidator<'a> {
         }
         self.charge(field.name, count)?;
         if let SchemaFieldType::Fixed(size) = element {
-            self.single_bytes += if *size == 1 { count } else { 0 };
+            *(if *size == 1 { &mut self.single_bytes } else { &mut self.numbers }) += count;
             return self.skip(field.name, size.saturating_mul(count));
         }
         if matches!(element, SchemaFieldType::Str) {

@@ -10,7 +10,7 @@ mod environment;
 mod ineffective_security;
 pub(crate) mod journal_size;
 pub mod listener_security;
-mod resources;
+pub(crate) mod resources;
 #[cfg(test)]
 mod security_tests;
 mod server_properties;
@@ -239,12 +239,6 @@ impl ServerConfig {
         limits.index_bytes = resources::share_bytes(memory);
         limits.request_bytes = resources::request_bytes_max(&self.broker, memory);
         limits
-    }
-
-    /// Returns the size of the largest request that the broker keeps in memory.
-    pub(crate) fn request_bytes_max(&self) -> usize {
-        let memory = self.memory_limit();
-        usize::try_from(resources::request_bytes_max(&self.broker, memory)).unwrap_or(usize::MAX)
     }
 
     /// Fits the buffer sizes and the number of connections to the memory limit and to the open file

@@ -12,10 +12,12 @@ use verdict_core::error::ErrorCode;
 use verdict_core::io::{ConnId, FileResult, RequestId, Ticket};
 use verdict_core::node::{MetricsScan, NodeView};
 use verdict_core::partition::RecompressionResult;
+use verdict_core::request_memory::Demand;
 use verdict_core::wire::{ProduceRequest, Request};
 
 use crate::dispatch::pending_requests::Completion;
 use crate::dispatch::scheduler::SizeClass;
+use crate::dispatch::shared_memory::Charge;
 
 /// An event from a connection or the HTTP server. The events of one connection stay in order.
 pub(crate) enum NodeEvent {
@@ -44,7 +46,7 @@ impl NodeEvent {
     /// Returns the event's connection and size class, or `None` if the event needs no ordering.
     pub(crate) fn origin(&self) -> Option<(ConnId, SizeClass)> {
         match self {
-            Self::RequestEnvelope(envelope) => Some((envelope.conn, envelope.size_class)),
+            Self::RequestEnvelope(envelope) => Some((envelope.charge.id.conn, envelope.size_class)),
             Self::ProduceRejected { conn, .. }
             | Self::Opened(conn, _)
             | Self::Authenticated(conn, _)
@@ -69,14 +71,13 @@ pub(crate) type CredentialLookup = Box<dyn FnOnce(NodeView<'_>) + Send>;
 
 /// A request and the channel for its response.
 pub(crate) struct RequestEnvelope {
-    pub(crate) conn: ConnId,
     pub(crate) version: i16,
     pub(crate) client_id: Arc<str>,
     pub(crate) request: Request,
     pub(crate) size_class: SizeClass,
     pub(crate) reply: oneshot::Sender<Completion>,
-    /// Dropped when the node takes the request.
-    pub(crate) _queued: Option<oneshot::Sender<()>>,
+    pub(crate) charge: Charge,
+    pub(crate) demand: Demand,
 }
 
 /// An input that takes priority over requests.
@@ -89,6 +90,8 @@ pub(crate) enum UrgentInput {
     Recompressed { id: RequestId, done: RecompressionResult, elapsed: Duration },
     /// The result of a bucket operation or of a request to another broker.
     Cluster(Box<ClusterInput>),
+    /// A connection has released memory, or waits for it to decompress a batch.
+    MemoryChanged,
     /// The request to shut down cleanly.
     Stop,
 }

@@ -3,8 +3,8 @@
 
 pub(crate) mod combiner;
 pub(crate) mod events;
-pub(crate) mod fetch_memory;
 pub(crate) mod io_workers;
 pub(crate) mod node_clock;
 pub(crate) mod pending_requests;
 pub(crate) mod scheduler;
+pub(crate) mod shared_memory;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use verdict_core::io::{ConnId, RequestId};
+use verdict_core::request_memory::response_bytes;
 use verdict_core::wire::Response;
 
-use crate::dispatch::fetch_memory::ResponseReservation;
+use crate::dispatch::shared_memory::Charge;
 use crate::metrics::requests::NodeTimestamps;
 use crate::storage::file_regions::OpenRegions;
 
@@ -28,16 +29,15 @@ pub(crate) struct Completion {
     pub(crate) muted_until: Option<Instant>,
     /// The times at which the node received, handled and completed the request.
     pub(crate) node_times: NodeTimestamps,
-    /// The memory of the records or the stored state in the response.
-    pub(crate) memory: Option<ResponseReservation>,
+    pub(crate) charge: Charge,
 }
 
 impl Completion {
     /// Creates a completion for a request that never reached the node.
-    pub(crate) fn immediate(answer: RequestOutcome) -> Self {
+    pub(crate) fn immediate(answer: RequestOutcome, charge: Charge) -> Self {
         let now = Instant::now();
         let node_times = NodeTimestamps { started: now, handled: now, completed: now };
-        Self { outcome: answer, muted_until: None, node_times, memory: None }
+        Self { outcome: answer, muted_until: None, node_times, charge }
     }
 }
 
@@ -46,13 +46,12 @@ impl Completion {
 pub(crate) struct RequestKind {
     pub(crate) version: i16,
     pub(crate) is_small: bool,
-    pub(crate) is_narrow_description: bool,
 }
 
 /// A request that has not completed yet.
 struct PendingRequest {
-    conn: ConnId,
     kind: RequestKind,
+    charge: Charge,
     reply: oneshot::Sender<Completion>,
     taken: Instant,
     /// `None` until the node's call to `handle` for this request returns.
@@ -73,24 +72,20 @@ impl PendingRequests {
     /// Registers a request and assigns its id.
     pub(crate) fn register(
         &mut self,
-        conn: ConnId,
         kind: RequestKind,
+        charge: Charge,
         answer: oneshot::Sender<Completion>,
     ) -> RequestId {
+        let conn = charge.id.conn;
         self.last_id += 1;
         let id = RequestId(self.last_id);
         self.small_count += usize::from(kind.is_small);
         self.requests.insert(
             id,
-            PendingRequest { conn, kind, reply: answer, taken: Instant::now(), handled: None },
+            PendingRequest { kind, charge, reply: answer, taken: Instant::now(), handled: None },
         );
         self.by_conn.insert((conn, id));
         id
-    }
-
-    /// Returns the kind of a request, unless its connection has closed.
-    pub(crate) fn kind(&self, id: RequestId) -> Option<RequestKind> {
-        Some(self.requests.get(&id)?.kind)
     }
 
     /// Returns whether a small request is pending.
@@ -112,13 +107,20 @@ impl PendingRequests {
         &mut self,
         id: RequestId,
         answer: RequestOutcome,
-        memory: Option<ResponseReservation>,
         muted: impl FnOnce(ConnId) -> Option<Instant>,
     ) {
         // There is no entry if the connection closed first.
-        if let Some(PendingRequest { conn, reply: waiting, kind, taken, handled, .. }) =
+        if let Some(PendingRequest { reply: waiting, kind, mut charge, taken, handled }) =
             self.requests.remove(&id)
         {
+            let conn = charge.id.conn;
+            let bytes = match &answer {
+                RequestOutcome::Respond(response, _) => response_bytes(response, kind.version),
+                RequestOutcome::NoResponse | RequestOutcome::Disconnect(_) => 0,
+            };
+            if bytes > 0 || charge.is_known() {
+                charge.with(|memory, id| memory.on_response(id, bytes));
+            }
             self.small_count -= usize::from(kind.is_small);
             self.by_conn.remove(&(conn, id));
             let answered = Instant::now();
@@ -129,7 +131,7 @@ impl PendingRequests {
             };
             let muted_until = muted(conn);
             // The connection may be closing.
-            let _ = waiting.send(Completion { outcome: answer, muted_until, node_times, memory });
+            let _ = waiting.send(Completion { outcome: answer, muted_until, node_times, charge });
         }
     }
 

@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
-use verdict_core::wire::{Request, Response};
+use verdict_core::request_memory::{ChargeId, Demand};
+use verdict_core::wire::{Request, RequestClass, Response};
 
 use super::AppState;
 use super::cluster_client::{ClusterClient, ClusterError};
@@ -17,6 +18,7 @@ use crate::cluster::InterBrokerConfig;
 use crate::dispatch::events::{NodeEvent, RequestEnvelope};
 use crate::dispatch::pending_requests::RequestOutcome;
 use crate::dispatch::scheduler::SizeClass;
+use crate::dispatch::shared_memory::Charge;
 use crate::network::connection::ConnectionContext;
 
 /// The ids count down, because those of real connections count up.
@@ -26,6 +28,7 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
 pub(super) struct LocalClient {
     context: Arc<ConnectionContext>,
     conn: ConnId,
+    calls: AtomicU64,
     inter_broker: Option<InterBrokerConfig>,
     cluster: Mutex<Option<ClusterClient>>,
 }
@@ -40,8 +43,13 @@ impl LocalClient {
         let conn = ConnId(NEXT_ID.fetch_sub(1, Ordering::Relaxed));
         let context = &state.shared;
         let inter_broker = state.bootstrap_info.inter_broker.clone();
-        let client =
-            Self { context: Arc::clone(context), conn, inter_broker, cluster: Mutex::new(None) };
+        let client = Self {
+            context: Arc::clone(context),
+            conn,
+            calls: AtomicU64::new(0),
+            inter_broker,
+            cluster: Mutex::new(None),
+        };
         context
             .submit(NodeEvent::Opened(conn, format!("/{}", address.to_canonical()).into()))
             .await
@@ -67,14 +75,22 @@ impl LocalClient {
     pub(super) async fn call(&self, version: i16, request: Request) -> Option<Response> {
         let (reply, completion) = oneshot::channel();
         let client_id = Arc::from("verdict-console");
+        let class = if matches!(request, Request::Fetch(_)) {
+            RequestClass::Fetch
+        } else {
+            RequestClass::Tool
+        };
+        let id =
+            ChargeId { conn: self.conn, number: self.calls.fetch_add(1, Ordering::Relaxed), class };
         let envelope = RequestEnvelope {
-            conn: self.conn,
             version,
             client_id,
             request,
             size_class: SizeClass::Other,
             reply,
-            _queued: None,
+            charge: Charge::new(&self.context.memory, id),
+            // An operator must be able to see who fills the memory for tools, and the pages have limits of their own.
+            demand: Demand { needs_room: class == RequestClass::Fetch, ..Demand::default() },
         };
         self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await.ok()?;
         let RequestOutcome::Respond(mut response, regions) = completion.await.ok()?.outcome else {

@@ -47,10 +47,6 @@ impl SharedResource {
         WaitGuard(self)
     }
 
-    pub(crate) fn has_waiters(&self) -> bool {
-        self.waits().current > 0
-    }
-
     pub(crate) fn is_overloaded(&self) -> bool {
         self.waits().are_recent()
     }

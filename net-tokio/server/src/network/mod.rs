@@ -8,7 +8,6 @@ pub(crate) mod connection;
 pub(crate) mod connection_quotas;
 pub(crate) mod credential_reload;
 pub(crate) mod listener_state;
-pub(crate) mod memory_pool;
 pub(crate) mod reconfiguration;
 pub(crate) mod response_send;
 pub(crate) mod slow_peer;

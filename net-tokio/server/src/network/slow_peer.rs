@@ -1,10 +1,13 @@
 //! Detects peers that send or receive too slowly.
 //!
-//! A stalled peer keeps its reservation in the memory pool. While no other connection waits for
-//! memory, this is harmless, and only the transfer timeout applies. Otherwise a peer that transfers
-//! too few bytes in one window is disconnected.
+//! A slow peer keeps the memory of its request or response. Only the transfer timeout applies to it, unless
+//! it [blocks](verdict_core::request_memory::RequestMemory::is_blocking) another request.
 
 use std::time::Duration;
+
+use verdict_core::io::ConnId;
+
+use crate::dispatch::shared_memory::SharedMemory;
 
 /// The length of a measurement window.
 pub(crate) const WINDOW: Duration = Duration::from_secs(2);
@@ -12,6 +15,36 @@ pub(crate) const WINDOW: Duration = Duration::from_secs(2);
 const WINDOW_BYTES_MIN: usize = 128 * 1024;
 /// The most that a reader can save up. Clients that read only between their other work may then pause for 6 s.
 const CREDIT_BYTES_MAX: usize = 3 * WINDOW_BYTES_MIN;
+
+/// Tells the accounts whether a peer is slow, for the duration of one transfer.
+pub(crate) struct PeerPace<'m> {
+    memory: &'m SharedMemory,
+    conn: ConnId,
+    is_slow: bool,
+}
+
+impl<'m> PeerPace<'m> {
+    pub(crate) const fn new(memory: &'m SharedMemory, conn: ConnId) -> Self {
+        Self { memory, conn, is_slow: false }
+    }
+
+    /// Records the result of a window, and returns whether the peer must be disconnected.
+    pub(crate) fn is_blocking(&mut self, is_slow: bool) -> bool {
+        self.is_slow = is_slow;
+        self.memory.with(|memory| {
+            memory.set_slow(self.conn, is_slow);
+            is_slow && memory.is_blocking(self.conn)
+        })
+    }
+}
+
+impl Drop for PeerPace<'_> {
+    fn drop(&mut self) {
+        if self.is_slow {
+            self.memory.with(|memory| memory.set_slow(self.conn, false));
+        }
+    }
+}
 
 /// The progress of a transfer at the start of the current window.
 #[derive(Default)]
@@ -21,15 +54,15 @@ pub(crate) struct ProgressWindow {
 }
 
 impl ProgressWindow {
-    /// Returns whether a window has just ended with too few bytes transferred. The arguments are
+    /// If a window has just ended, returns whether too few bytes were transferred. The arguments are
     /// totals since the start of the transfer.
-    pub(crate) fn was_slow(&mut self, elapsed: Duration, transferred: usize) -> bool {
+    pub(crate) fn was_slow(&mut self, elapsed: Duration, transferred: usize) -> Option<bool> {
         if elapsed.saturating_sub(self.start) < WINDOW {
-            return false;
+            return None;
         }
         let slow = transferred.saturating_sub(self.transferred) < WINDOW_BYTES_MIN;
         *self = Self { start: elapsed, transferred };
-        slow
+        Some(slow)
     }
 }
 
@@ -80,9 +113,13 @@ mod tests {
     fn peer_is_slow_only_after_a_full_window_below_minimum() {
         let mut window = ProgressWindow::default();
         let second = Duration::from_secs(1);
-        assert!(!window.was_slow(second, 0), "the window has not ended");
-        assert!(!window.was_slow(2 * second, WINDOW_BYTES_MIN), "enough");
-        assert!(!window.was_slow(3 * second, WINDOW_BYTES_MIN), "a new window has started");
-        assert!(window.was_slow(4 * second, 2 * WINDOW_BYTES_MIN - 1), "one byte short");
+        assert_eq!(window.was_slow(second, 0), None, "the window has not ended");
+        assert_eq!(window.was_slow(2 * second, WINDOW_BYTES_MIN), Some(false), "enough");
+        assert_eq!(window.was_slow(3 * second, WINDOW_BYTES_MIN), None, "a new window has started");
+        assert_eq!(
+            window.was_slow(4 * second, 2 * WINDOW_BYTES_MIN - 1),
+            Some(true),
+            "one byte short"
+        );
     }
 }

@@ -19,6 +19,21 @@ pub(crate) enum ConnectionStream {
 }
 
 impl ConnectionStream {
+    #[cfg(not(madsim))]
+    fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(stream) => stream,
+            Self::Encrypted(stream) => stream.get_ref().0,
+        }
+    }
+
+    /// Makes the close a reset. franz-go takes an orderly close for a wrong TLS setting, and gives up.
+    pub(crate) fn reset_on_close(&self) {
+        // This fails only if the peer has already disconnected.
+        #[cfg(not(madsim))]
+        let _ = self.socket().set_zero_linger();
+    }
+
     /// Sends up to `count` bytes of a file with `sendfile`. Returns `Unsupported` for TLS and on
     /// systems other than Linux.
     pub(crate) async fn send_file(
@@ -45,10 +60,7 @@ impl ConnectionStream {
     /// Returns the written bytes that have not reached the peer, if the system reports them.
     #[cfg(not(madsim))]
     pub(crate) fn unsent_bytes(&self) -> usize {
-        let socket = match self {
-            Self::Plain(stream) => stream,
-            Self::Encrypted(stream) => stream.get_ref().0,
-        };
+        let socket = self.socket();
         crate::platform::platform().unsent_bytes(std::os::fd::AsFd::as_fd(socket)).unwrap_or(0)
     }
 

@@ -6,6 +6,7 @@ mod journal_bucket;
 mod listings;
 mod mock_s3;
 mod permanent_errors;
+mod slow_start;
 
 use std::path::Path;
 use std::process::Stdio;

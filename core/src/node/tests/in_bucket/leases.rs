@@ -112,7 +112,7 @@ fn description_that_waits_for_a_commit_counts_as_memory() {
     cluster.pass_ms(20);
     let list = crate::wire::Request::ListTransactions(Default::default());
     let id = cluster.broker(1).send(1, list);
-    assert!(cluster.broker(1).inner.view().description_memory_bytes() > 0);
+    assert!(cluster.broker(1).inner.view().request_memory().descriptions > 0);
     cluster.await_response(1, id);
-    assert_eq!(cluster.broker(1).inner.view().description_memory_bytes(), 0);
+    assert_eq!(cluster.broker(1).inner.view().request_memory().descriptions, 0);
 }

@@ -14,20 +14,24 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use verdict_core::access::Principal;
 use verdict_core::error::ErrorCode;
+use verdict_core::request_memory::{Demand, OWN_BYTES};
 use verdict_core::time::Timestamp;
-use verdict_core::wire::{self, DecodedRequest, FrameParts, Request, RequestHeader, Response};
+use verdict_core::wire::{
+    self, DecodedRequest, FrameParts, Request, RequestClass, RequestHeader, Response,
+};
 use verdict_transport::clock::micros;
 use verdict_transport::sasl::{
     Authenticated, AuthenticationError, SaslConfig, SaslExchange, SaslMechanism, SaslStep,
 };
 
+use super::Connection;
 use super::close_reason::CloseReason;
-use super::{Connection, QueuedRequest};
+use super::receive::{FrameSource, Received};
 use crate::dispatch::events::{NodeEvent, RequestEnvelope};
 use crate::dispatch::pending_requests::RequestOutcome;
 use crate::dispatch::scheduler::SizeClass;
+use crate::dispatch::shared_memory::Charge;
 use crate::lifecycle::{LifecycleState, reached};
-use crate::network::memory_pool::MemoryReservation;
 use crate::network::response_send::ResponseSend;
 
 /// The API keys that are allowed before authentication.
@@ -88,7 +92,7 @@ impl<'s> Connection<'s> {
     ) -> Result<SaslSession, CloseReason> {
         let mut knows_versions = false;
         loop {
-            let (frame, _reservation) = self.next_auth_frame(None).await?;
+            let (frame, _charge) = self.next_auth_frame(None).await?;
             // Other request types are rejected without being decoded.
             let is_allowed = match frame.first_chunk().map(|key| i16::from_be_bytes(*key)) {
                 Some(API_VERSIONS) => !knows_versions,
@@ -107,17 +111,21 @@ impl<'s> Connection<'s> {
         }
     }
 
-    /// Reads the next frame of an authentication. A re-authentication (`previous` is set) uses the
-    /// request memory pool, so that unauthenticated clients cannot delay it.
+    /// Reads the next frame of an authentication. A re-authentication (`previous` is set) is a request of an
+    /// application, so that unauthenticated clients cannot delay it.
     async fn next_auth_frame(
         &mut self,
         previous: Option<&SaslSession>,
-    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
+    ) -> Result<(Bytes, Charge), CloseReason> {
         let length = self.next_length().await?;
-        let context = self.context;
-        let pool =
-            if previous.is_some() { &context.request_pool } else { &context.unauthenticated_pool };
-        self.next_frame(length, pool, previous.map_or(0, |_| super::OWN_REQUEST_BYTES_MAX)).await
+        let (class, own_bytes) = match previous {
+            Some(_) => (RequestClass::Application, OWN_BYTES),
+            None => (RequestClass::Login, 0),
+        };
+        let mut charge = self.new_charge(class);
+        let (frames, stream) = (&mut self.frames, &mut self.stream);
+        let mut source = FrameSource { frames, stream, context: self.context, charge: &mut charge };
+        Ok((source.next_frame(length, own_bytes).await?, charge))
     }
 
     /// Passes an ApiVersions request to the node and sends the response. Returns whether it
@@ -128,13 +136,13 @@ impl<'s> Connection<'s> {
         self.record_client_software(&request);
         let (reply, completion) = oneshot::channel();
         let envelope = RequestEnvelope {
-            conn: self.id,
             version,
             client_id,
             request,
             size_class: SizeClass::Other,
             reply,
-            _queued: None,
+            charge: self.new_charge(RequestClass::Login),
+            demand: Demand::default(),
         };
         self.context
             .submit(NodeEvent::RequestEnvelope(Box::new(envelope)))
@@ -156,14 +164,14 @@ impl<'s> Connection<'s> {
     /// should go to the node.
     pub(super) async fn check_session(
         &mut self,
-        queued: QueuedRequest<'s>,
-    ) -> Result<Option<QueuedRequest<'s>>, CloseReason> {
-        let Some(session) = &self.session else { return Ok(Some(queued)) };
+        received: Received,
+    ) -> Result<Option<Received>, CloseReason> {
+        let Some(session) = &self.session else { return Ok(Some(received)) };
         let now = self.context.clock.at();
-        if matches!(queued.decoded.request, Request::SaslHandshake(_))
+        if matches!(received.decoded.request, Request::SaslHandshake(_))
             && session.may_reauthenticate(now)
         {
-            self.reauthenticate(queued, now).await?;
+            self.reauthenticate(received, now).await?;
             return Ok(None);
         }
         if session.expires_at.is_some_and(|expires_at| expires_at < now) {
@@ -171,12 +179,12 @@ impl<'s> Connection<'s> {
             self.deferred_close = Some(CloseReason::SessionExpired);
             return Ok(None);
         }
-        Ok(Some(queued))
+        Ok(Some(received))
     }
 
     async fn reauthenticate(
         &mut self,
-        queued: QueuedRequest<'s>,
+        received: Received,
         start: Timestamp,
     ) -> Result<(), CloseReason> {
         // Use the current configuration, so that a removed user cannot stay connected by
@@ -186,10 +194,10 @@ impl<'s> Connection<'s> {
         let (Some(sasl), Some(previous)) = (&listener.security.sasl, self.session.take()) else {
             return Ok(());
         };
-        let QueuedRequest { decoded, reservation, .. } = queued;
+        let Received { decoded, charge, .. } = received;
         self.frames.set_max_bytes(sasl.receive_bytes_max);
         // Release the handshake's memory now, so that other connections do not wait for it.
-        drop(reservation);
+        drop(charge);
         let time = self.context.authentication_timeout();
         let session = timeout(time, self.handle_handshake(sasl, decoded, Some(&previous))).await;
         let session = session.map_err(|_| CloseReason::SlowPeer)??;
@@ -250,7 +258,7 @@ impl<'s> Connection<'s> {
     ) -> Result<SaslSession, CloseReason> {
         let mut exchange = SaslExchange::new(mechanism);
         loop {
-            let (frame, _reservation) = self.next_auth_frame(previous).await?;
+            let (frame, _charge) = self.next_auth_frame(previous).await?;
             let (token, framing) =
                 if is_wrapped { self.unwrap_token(frame).await? } else { (frame, None) };
             let context = self.context;
@@ -367,7 +375,7 @@ impl<'s> Connection<'s> {
                 u32::try_from(auth_bytes.len()).expect("token length fits in u32").to_be_bytes();
             let parts = vec![Bytes::copy_from_slice(&length), auth_bytes];
             return self
-                .write(ResponseSend::new(FrameParts { parts, files_at: vec![] }, vec![]), || false)
+                .write(ResponseSend::new(FrameParts { parts, files_at: vec![] }, vec![]))
                 .await;
         };
         let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);

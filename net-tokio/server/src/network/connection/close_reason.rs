@@ -17,6 +17,9 @@ pub(super) enum CloseReason {
     /// The broker is shutting down.
     #[error("the broker is shutting down")]
     Shutdown,
+    /// The client has waited for the start of a broker that is not alone.
+    #[error("the broker is still starting, so the client should try another one")]
+    Starting,
     /// The transport or the framing failed.
     #[error("{0}")]
     Frame(#[from] FrameError),
@@ -54,7 +57,12 @@ impl CloseReason {
     pub(super) fn is_warning(&self) -> bool {
         !matches!(
             self,
-            Self::Peer | Self::Idle | Self::Shutdown | Self::Hook | Self::Frame(FrameError::Io(_))
+            Self::Peer
+                | Self::Idle
+                | Self::Shutdown
+                | Self::Starting
+                | Self::Hook
+                | Self::Frame(FrameError::Io(_))
         )
     }
 }

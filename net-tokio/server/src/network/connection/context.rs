@@ -1,13 +1,15 @@
-//! The state that all connections of a server share: the handle to the node, limits and memory
-//! pools.
+//! The state that all connections of a server share: the handle to the node, limits and the
+//! memory of requests.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use verdict_core::access::{ScramCredential, ScramMechanism};
 use verdict_core::config::BrokerConfig;
 use verdict_core::node::{BrokerMetrics, NodeView};
+use verdict_core::request_memory::Budgets;
 use verdict_core::wire::DecodeLimits;
 use verdict_transport::sasl::TokenCredential;
 
@@ -16,40 +18,30 @@ use super::token_credentials::TokenCredentialCache;
 use crate::config::ServerConfig;
 use crate::dispatch::combiner::{Combiner, CombinerClosed};
 use crate::dispatch::events::NodeEvent;
-use crate::dispatch::fetch_memory::ResponseMemory;
 use crate::dispatch::node_clock::NodeClock;
+use crate::dispatch::shared_memory::SharedMemory;
 use crate::hooks::Hooks;
 use crate::metrics::ServerMetrics;
-use crate::network::memory_pool::MemoryPool;
 use crate::node_driver::NodeDriver;
 use crate::storage::IoHints;
 
 /// The number of inputs that a connection handles in a row while it drives the node.
 const CONN_BUDGET: u32 = 32;
 
-/// The size of the memory pool for unauthenticated clients.
-const UNAUTHENTICATED_POOL_BYTES: usize = 32 * 1024 * 1024;
-
 /// The state that all connections of a server share.
 pub(crate) struct ConnectionContext {
     pub(super) limits: DecodeLimits,
     /// The same with a low limit on decompressed batches, which any number of threads can use at once.
     pub(super) uncharged_limits: DecodeLimits,
-    /// The size of the largest frame that is kept in memory.
-    pub(super) frame_bytes_max: usize,
+    pub(super) budgets: Budgets,
     pub(super) max_idle: Option<Duration>,
     node: Arc<Combiner<NodeDriver>>,
     token_credentials: TokenCredentialCache,
     /// The clock by which sessions and tokens expire.
     pub(super) clock: NodeClock,
-    pub(super) request_pool: MemoryPool,
-    /// A separate pool for what is built from small frames, so that they do not wait for batches.
-    pub(super) small_request_pool: MemoryPool,
-    /// A separate pool for the requests that describe many resources, which may wait for slow readers.
-    pub(super) description_pool: MemoryPool,
-    /// A separate pool for unauthenticated clients, so that they cannot block authenticated ones.
-    pub(super) unauthenticated_pool: MemoryPool,
-    pub(crate) response_memory: Arc<ResponseMemory>,
+    pub(crate) memory: Arc<SharedMemory>,
+    /// Whether the node [turns clients away](NodeView::turns_waiting_clients_away) that have waited for its start.
+    pub(crate) turns_clients_away: Arc<AtomicBool>,
     /// Indicates whether small requests are expected.
     pub(super) io_hints: Arc<IoHints>,
     /// The server's metrics.
@@ -75,31 +67,23 @@ impl ConnectionContext {
             }
             _ => NodeClock::start(None, None),
         };
-        let frame_bytes_max = settings.request_bytes_max();
+        let budgets = Budgets::new(broker);
         let mut limits = DecodeLimits::from(broker);
         let screen = &mut limits.screen;
         screen.max_decompressed_batch_bytes = screen
             .max_decompressed_batch_bytes
-            .min(frame_bytes_max.max(screen.max_decompressed_record_bytes));
+            .min(budgets.work_max().max(screen.max_decompressed_record_bytes));
         let mut uncharged_limits = limits.clone();
         uncharged_limits.screen.max_decompressed_batch_bytes =
             limits.screen.max_decompressed_batch_bytes.min((inflight / 8).max(2 << 20));
-        let side_pool =
-            || MemoryPool::new(inflight / 4, Arc::clone(&metrics.overload.request_memory));
         Self {
             clock,
             limits,
             uncharged_limits,
-            frame_bytes_max,
-            small_request_pool: side_pool(),
-            description_pool: side_pool(),
+            budgets,
             max_idle: settings.max_idle(),
-            request_pool: MemoryPool::new(inflight, Arc::clone(&metrics.overload.request_memory)),
-            unauthenticated_pool: MemoryPool::new(
-                inflight.min(UNAUTHENTICATED_POOL_BYTES),
-                Arc::clone(&metrics.overload.login_memory),
-            ),
-            response_memory: Arc::default(),
+            memory: SharedMemory::new(budgets),
+            turns_clients_away: Arc::default(),
             io_hints,
             metrics,
             hooks,

@@ -85,7 +85,7 @@ impl Connection<'_> {
 
     /// Lets the node handle a request that was held, and closes the connection. The requests that the
     /// client sent after it are lost.
-    pub(super) async fn finish_held(&mut self, request: InFlightRequest<'_>) -> CloseReason {
+    pub(super) async fn finish_held(&mut self, request: InFlightRequest) -> CloseReason {
         let completion = tokio::select! {
             biased;
             () = reached(&mut self.phase, LifecycleState::Stop) => return CloseReason::Shutdown,

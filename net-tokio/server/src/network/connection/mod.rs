@@ -4,33 +4,36 @@
 //! Decoding, CRC checks and encoding run here, concurrently with the node. The connection drives
 //! the node itself if no other thread does.
 //!
-//! Memory is bounded. A request [reserves memory](receive) and releases it when the response has been
-//! sent, or when it starts to wait for other clients. A response holds a reservation until it is
-//! written. A peer that stalls within a request or does not read its response is disconnected, so that
-//! it cannot keep its reservation (see `transfer_timeout`).
+//! A request is [charged](verdict_core::request_memory) from its first bytes until its response is sent. A peer
+//! that stalls within a request or does not read its response is disconnected, so that it cannot keep that
+//! memory (see `transfer_timeout`).
 
 mod authenticator;
 mod close_reason;
 mod context;
+mod handshake;
 mod interception;
 mod oversized_produce;
 mod receive;
+mod start_wait;
 mod token_credentials;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
-use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
+use verdict_core::request_memory::{ChargeId, OWN_BYTES};
 use verdict_core::wire::pipelining::{Pipeline, PipelineClass};
-use verdict_core::wire::{self, DecodedRequest, Request, RequestHeader, Response};
-use verdict_transport::framing::{FrameError, FrameReader, READ_AHEAD_BYTES};
+use verdict_core::wire::{self, DecodedRequest, Request, RequestClass, RequestHeader, Response};
+use verdict_transport::framing::{FrameError, FrameReader};
 
 use self::authenticator::SaslSession;
 use self::close_reason::CloseReason;
@@ -38,20 +41,18 @@ pub(crate) use self::context::ConnectionContext;
 use self::interception::PendingInterception;
 #[cfg(not(madsim))]
 pub use self::oversized_produce::fuzz_oversized_produce;
-use self::receive::UndecodedRequest;
-use crate::config::listener_security::ListenerSecurity;
+use self::receive::{Incoming, Received};
 use crate::dispatch::combiner::CombinerClosed;
 use crate::dispatch::events::{NodeEvent, RequestEnvelope};
-use crate::dispatch::fetch_memory::ResponseReservation;
 use crate::dispatch::pending_requests::{Completion, RequestOutcome};
 use crate::dispatch::scheduler::{SizeClass, SizeClassifier};
+use crate::dispatch::shared_memory::Charge;
 use crate::lifecycle::{LifecycleState, reached};
 use crate::metrics::client_software::ClientSoftwareGuard;
 use crate::metrics::requests::RequestTimestamps;
 use crate::network::listener_state::{ListenerState, ListenerStates};
-use crate::network::memory_pool::MemoryReservation;
 use crate::network::response_send::ResponseSend;
-use crate::network::slow_peer::{ReaderProgress, WINDOW};
+use crate::network::slow_peer::{PeerPace, ReaderProgress, WINDOW};
 use crate::network::stream::ConnectionStream;
 use crate::storage::file_regions::OpenRegions;
 
@@ -68,12 +69,6 @@ const RESPONSE_BUFFER_BYTES: usize = 512;
 const PIPELINE_BYTES_MAX: usize = 16 << 20;
 /// The size that a request counts as at least, which covers its decoded form and its response.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
-
-/// The size of one request that each connection can have in flight without the shared pool. Pings,
-/// markers, heartbeats and admin requests therefore do not wait for the batches of other connections.
-const OWN_REQUEST_BYTES_MAX: usize = 16 << 10;
-/// The memory that such a request and its response can take without any pool.
-const OWN_MEMORY_BYTES: usize = 128 << 10;
 
 /// The number of requests and responses after which a connection yields to other tasks. Without it,
 /// a producer that always had a request ready kept its thread for tokio's budget of 128 operations,
@@ -92,7 +87,7 @@ pub(crate) async fn serve(
     id: ConnId,
     stream: TcpStream,
     peer: SocketAddr,
-    mut listener_states: watch::Receiver<ListenerStates>,
+    listener_states: watch::Receiver<ListenerStates>,
     listener_index: usize,
     phase: watch::Receiver<LifecycleState>,
 ) {
@@ -100,31 +95,15 @@ pub(crate) async fn serve(
     // harmless.
     let _ = stream.set_nodelay(true);
     let mut lifecycle = phase.clone();
-    let limit = context.authentication_timeout();
-    let handshake = async {
-        // The timeout keeps a client from holding a connection slot while the listener is blocked.
-        let listener = timeout(limit, wait_for_listener(&mut listener_states, listener_index));
-        let listener = listener.await.ok()?;
-        let accepted = accept_tls(&listener.security, stream, limit).await;
-        Some((listener, accepted))
-    };
+    let is_broker = AtomicBool::new(false);
+    let mut turned_away = pin!(start_wait::expires(&context, &is_broker));
+    let mut listener_states = (listener_states, listener_index);
     let accepted = tokio::select! {
         biased;
-        () = reached(&mut lifecycle, LifecycleState::Stop) => return,
-        greeted = handshake => greeted,
+        () = reached(&mut lifecycle, LifecycleState::Stop) => None,
+        it = handshake::perform(&context, (stream, peer), &mut listener_states, &mut turned_away) => it,
     };
-    let Some((listener, accepted)) = accepted else {
-        let reason = "the listener's dynamic configuration has not been applied yet";
-        return tracing::warn!(%peer, reason, "closed connection");
-    };
-    let (stream, principal) = match accepted {
-        Ok(accepted) => accepted,
-        Err(error) => {
-            context.metrics.record_failed_authentication(listener_index);
-            let (listener, reason) = (&listener.name, error.to_string());
-            return tracing::warn!(%peer, listener, reason, "closed connection");
-        }
-    };
+    let Some((listener, stream, principal)) = accepted else { return };
     let host = Arc::from(format!("/{}", peer.ip()));
     // If the node has stopped, the first request fails and closes the connection.
     let _ = context.submit(NodeEvent::Opened(id, host)).await;
@@ -134,7 +113,7 @@ pub(crate) async fn serve(
     let mut conn = Connection {
         context: &context,
         listener: &listener,
-        listener_states: (listener_states, listener_index),
+        listener_states,
         id,
         stream,
         frames: FrameReader::new(context.limits.max_request_bytes as usize),
@@ -145,10 +124,12 @@ pub(crate) async fn serve(
         in_flight: VecDeque::new(),
         in_flight_bytes: 0,
         pipeline: Pipeline::default(),
-        undecoded: None,
-        queued: None,
+        charges: 0,
+        incoming: None,
+        is_next_waiting: false,
+        is_broker: &is_broker,
         classifier: SizeClassifier::default(),
-        muted: None,
+        muted_until: None,
         deferred_close: None,
         out: BytesMut::new(),
     };
@@ -157,9 +138,13 @@ pub(crate) async fn serve(
         biased;
         () = reached(&mut lifecycle, LifecycleState::Kill) => CloseReason::Shutdown,
         end = conn.run() => end,
+        () = turned_away => CloseReason::Starting,
     };
     let last = conn.last_header.take();
-    conn.send_close_notify().await;
+    match close_reason {
+        CloseReason::Starting => conn.stream.reset_on_close(),
+        _ => conn.send_close_notify().await,
+    }
     // Close the socket first, because notifying the node may have to wait.
     drop(conn);
     log_close(peer, last, &close_reason);
@@ -183,88 +168,24 @@ fn log_close(peer: SocketAddr, last: Option<RequestHeader>, close_reason: &Close
     }
 }
 
-/// Returns the current state of a listener. For a listener with TLS or SASL, first waits until its
-/// dynamic configuration has been applied.
-async fn wait_for_listener(
-    listener_states: &mut watch::Receiver<ListenerStates>,
-    listener_index: usize,
-) -> Arc<ListenerState> {
-    let listener = listener_states
-        .wait_for(|states| states.is_open(listener_index))
-        .await
-        .map(|listener_states| Arc::clone(&listener_states.listeners[listener_index]))
-        .ok();
-    match listener {
-        Some(listener) => listener,
-        // The sender is dropped only at shutdown, which cancels this future.
-        None => std::future::pending().await,
-    }
-}
-
-/// The reason why a TLS connection is not accepted.
-#[derive(Debug, thiserror::Error)]
-enum TlsAcceptError {
-    #[error("TLS handshake failed: {0}")]
-    Handshake(std::io::Error),
-    #[error("TLS handshake timed out")]
-    TimedOut,
-    #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
-    UnmappedSubject(String),
-}
-
-/// Performs the TLS handshake if the listener requires one. Returns the stream, and the principal
-/// if the client certificate determines it.
-async fn accept_tls(
-    security: &ListenerSecurity,
-    stream: TcpStream,
-    time: Duration,
-) -> Result<(ConnectionStream, Option<Principal>), TlsAcceptError> {
-    let Some(tls) = &security.tls else { return Ok((ConnectionStream::Plain(stream), None)) };
-    let (stream, subject) = match timeout(time, tls.accept(stream)).await {
-        Ok(Ok(accepted)) => accepted,
-        Ok(Err((error, stream))) => {
-            // Delay the close, as for a wrong password, to slow down brute-force attempts.
-            tokio::time::sleep(security.failed_authentication_delay).await;
-            drop(stream);
-            return Err(TlsAcceptError::Handshake(error));
-        }
-        Err(_) => return Err(TlsAcceptError::TimedOut),
-    };
-    let stream = ConnectionStream::Encrypted(Box::new(stream));
-    // With SASL, the principal comes from SASL, so the certificate's subject needs no mapping rule.
-    match subject.filter(|_| security.sasl.is_none()) {
-        None => Ok((stream, None)),
-        Some(subject) => match security.principal(&subject) {
-            Some(principal) => Ok((stream, Some(principal))),
-            None => Err(TlsAcceptError::UnmappedSubject(subject)),
-        },
-    }
-}
-
-/// A request that the node is handling, with its memory reservation.
-struct InFlightRequest<'s> {
+/// A request that the node is handling.
+struct InFlightRequest {
     version: i16,
     correlation_id: i32,
     class: PipelineClass,
     /// The size that counts towards [`PIPELINE_BYTES_MAX`].
     bytes: usize,
     api_key: i16,
-    waits_for_other_clients: bool,
+    /// A stopping broker accepts neither records nor members, so it closes the connection of a request that
+    /// waits for them together with the idle ones, as Kafka does.
+    waits_for_clients: bool,
     may_precede_close: bool,
+    /// Whether it is a Produce request with `acks=0`.
+    has_no_response: bool,
     submitted_at: Instant,
     completion: oneshot::Receiver<Completion>,
-    reservation: MemoryReservation<'s>,
     /// Set if the test hooks want to see the response.
     interception: Option<Box<PendingInterception>>,
-}
-
-/// Returns whether a request may wait for records or for the members of a group. A stopping broker
-/// accepts neither, so it closes such a connection together with the idle ones, as Kafka does.
-const fn waits_for_other_clients(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Fetch(_) | Request::ShareFetch(_) | Request::JoinGroup(_) | Request::SyncGroup(_)
-    )
 }
 
 /// Returns whether the requests behind this one must be handled even if the client closes the connection,
@@ -272,22 +193,6 @@ const fn waits_for_other_clients(request: &Request) -> bool {
 /// once that it has given them up.
 const fn may_precede_close(request: &Request) -> bool {
     matches!(request, Request::Produce(it) if it.transactional_id.is_none() || it.acks == 0)
-}
-
-/// A request that has been read but not yet submitted to the node.
-struct QueuedRequest<'s> {
-    decoded: DecodedRequest,
-    length: usize,
-    size_class: SizeClass,
-    reservation: MemoryReservation<'s>,
-}
-
-/// The state of a connection that is muted because its client exceeded a quota.
-struct MuteState {
-    until: Instant,
-    /// Whether a large, partly received request may still be read, so that its memory is released
-    /// for other connections.
-    may_finish_frame: bool,
 }
 
 struct Connection<'s> {
@@ -306,13 +211,19 @@ struct Connection<'s> {
     /// The client software name and version from ApiVersions.
     software: Option<ClientSoftwareGuard<'s>>,
     /// The requests in flight, oldest first.
-    in_flight: VecDeque<InFlightRequest<'s>>,
+    in_flight: VecDeque<InFlightRequest>,
     in_flight_bytes: usize,
     pipeline: Pipeline,
-    undecoded: Option<UndecodedRequest<'s>>,
-    queued: Option<QueuedRequest<'s>>,
+    /// The number of requests that have begun to arrive.
+    charges: u64,
+    incoming: Option<Incoming>,
+    /// Whether the next request stays in the socket until the oldest one completes.
+    is_next_waiting: bool,
+    /// Whether the peer has introduced itself as another broker.
+    is_broker: &'s AtomicBool,
     classifier: SizeClassifier,
-    muted: Option<MuteState>,
+    /// Set while the client exceeds a quota.
+    muted_until: Option<Instant>,
     /// The reason to close the connection once the requests in flight have been responded to.
     deferred_close: Option<CloseReason>,
     out: BytesMut,
@@ -334,8 +245,18 @@ impl<'s> Connection<'s> {
                 Some(oldest) => self.read_ahead_or_respond(oldest).await,
             };
             if let Err(close_reason) = done {
+                self.finish_requests_without_response().await;
                 return close_reason;
             }
+        }
+    }
+
+    /// A producer with `acks=0` may close its connection at once, and the node drops the requests of a closed
+    /// connection that still wait for memory.
+    async fn finish_requests_without_response(&mut self) {
+        if let Some(last) = self.in_flight.iter_mut().rfind(|it| it.has_no_response) {
+            // This fails only if the node has stopped.
+            let _ = (&mut last.completion).await;
         }
     }
 
@@ -352,21 +273,19 @@ impl<'s> Connection<'s> {
             return Err(close_reason);
         }
         self.wait_while_muted().await?;
-        if self.queued.is_none() {
-            self.queued = Some(self.read_request().await?);
-        }
-        self.submit_queued().await
+        let received = self.read_request().await?;
+        self.submit(received).await
     }
 
-    /// Waits until the connection is no longer muted. A request that has already been read is not
-    /// delayed.
+    fn new_charge(&mut self, class: RequestClass) -> Charge {
+        self.charges += 1;
+        Charge::new(&self.context.memory, ChargeId { conn: self.id, number: self.charges, class })
+    }
+
+    /// Waits until the connection is no longer muted. A request that already holds memory is not delayed.
     async fn wait_while_muted(&mut self) -> Result<(), CloseReason> {
-        let may_continue = |muted: &mut MuteState| std::mem::take(&mut muted.may_finish_frame);
-        let has_request = self.queued.is_some() || self.undecoded.is_some();
-        if has_request || self.muted.as_mut().is_some_and(may_continue) {
-            return Ok(());
-        }
-        let Some(MuteState { until, .. }) = self.muted.take() else { return Ok(()) };
+        let holds_memory = self.incoming.as_ref().is_some_and(|it| it.charge.is_known());
+        let Some(until) = self.muted_until.take_if(|_| !holds_memory) else { return Ok(()) };
         tokio::select! {
             biased;
             () = reached(&mut self.phase, LifecycleState::Stop) => Err(CloseReason::Shutdown),
@@ -379,13 +298,13 @@ impl<'s> Connection<'s> {
     /// which also detects that the peer has disconnected.
     async fn read_ahead_or_respond(
         &mut self,
-        mut oldest: InFlightRequest<'s>,
+        mut oldest: InFlightRequest,
     ) -> Result<(), CloseReason> {
-        let may_read = self.queued.is_none()
+        let may_read = !self.is_next_waiting
             && self.deferred_close.is_none()
-            && self.muted.is_none()
+            && self.muted_until.is_none()
             && self.in_flight_bytes < PIPELINE_BYTES_MAX;
-        let mut phase = oldest.waits_for_other_clients.then(|| self.phase.clone());
+        let mut phase = oldest.waits_for_clients.then(|| self.phase.clone());
         let shutdown = async {
             match &mut phase {
                 Some(phase) => reached(phase, LifecycleState::Stop).await,
@@ -398,13 +317,16 @@ impl<'s> Connection<'s> {
                 answer = &mut oldest.completion => answer,
                 () = shutdown => return Err(CloseReason::Shutdown),
                 read = self.read_ahead() => {
+                    self.in_flight.push_front(oldest);
                     match read {
-                        Ok(held) => self.queued = Some(held),
-                        Err(end @ (CloseReason::InvalidRequest(_) | CloseReason::ExceedsMemory { .. })) => self.deferred_close = Some(end),
+                        Ok(Some(received)) => return self.submit(received).await,
+                        Ok(None) => self.is_next_waiting = true,
+                        Err(end @ (CloseReason::InvalidRequest(_) | CloseReason::ExceedsMemory { .. })) => {
+                            (self.incoming, self.deferred_close) = (None, Some(end));
+                        }
                         Err(end) => return Err(end),
                     }
-                    self.in_flight.push_front(oldest);
-                    return self.submit_queued().await;
+                    return Ok(());
                 }
             }
         } else {
@@ -421,15 +343,12 @@ impl<'s> Connection<'s> {
     /// Sends the response to the oldest request, and releases its memory.
     async fn complete(
         &mut self,
-        mut oldest: InFlightRequest<'s>,
+        oldest: InFlightRequest,
         completion: Completion,
     ) -> Result<(), CloseReason> {
-        let Completion { outcome, muted_until, node_times: in_node, mut memory } = completion;
+        let Completion { outcome, muted_until, node_times: in_node, mut charge } = completion;
         let seen = Instant::now();
-        if let Some(until) = muted_until {
-            let may_finish_frame = self.frames.buffered() > READ_AHEAD_BYTES;
-            self.muted.get_or_insert(MuteState { until, may_finish_frame }).until = until;
-        }
+        self.muted_until = muted_until.or(self.muted_until);
         let outcome = match oldest.interception {
             Some(interception) => self.intercept_response(*interception, outcome).await?,
             None => outcome,
@@ -439,17 +358,10 @@ impl<'s> Connection<'s> {
                 self.context.metrics.requests.add_errors(&response);
                 let parts = self.encode(oldest.version, oldest.correlation_id, response)?;
                 let bytes: usize = parts.parts.iter().map(Bytes::len).sum();
-                // Counting a response twice would keep large requests waiting for a slow reader.
-                let uncounted = if memory.is_some() { 0 } else { bytes };
-                oldest.reservation.shrink_to(uncounted.saturating_sub(OWN_MEMORY_BYTES));
-                self.shrink_response_memory(memory.as_mut(), bytes).await;
-                let holds_requests = !oldest.reservation.is_empty() || !self.in_flight.is_empty();
-                let context = self.context;
-                let has_waiters = || {
-                    memory.as_ref().is_some_and(ResponseReservation::has_waiters)
-                        || (holds_requests && context.request_pool.has_waiters())
-                };
-                self.write(ResponseSend::new(parts, regions), has_waiters).await?;
+                if bytes > OWN_BYTES || charge.is_known() {
+                    charge.release_with(|memory, id| memory.on_encoded(id, bytes));
+                }
+                self.write(ResponseSend::new(parts, regions)).await?;
             }
             RequestOutcome::NoResponse => {}
             RequestOutcome::Disconnect(reason) => return Err(CloseReason::Node(reason)),
@@ -463,81 +375,55 @@ impl<'s> Connection<'s> {
         self.context.metrics.requests.add(oldest.api_key, oldest.version, &timestamps);
         self.in_flight_bytes -= oldest.bytes;
         self.pipeline.end(oldest.class);
-        drop(oldest.reservation);
-        self.shrink_response_memory(memory.as_mut(), 0).await;
-        self.submit_queued().await
+        self.is_next_waiting = false;
+        Ok(())
     }
 
-    async fn shrink_response_memory(
-        &mut self,
-        memory: Option<&mut ResponseReservation>,
-        bytes: usize,
-    ) {
-        if memory.is_some_and(|memory| memory.shrink_to(bytes)) {
-            // Any event makes the node check its waiting requests. It may have stopped.
-            let _ = self.context.submit(NodeEvent::Inspect(Box::new(|_| {}))).await;
-        }
-    }
-
-    /// Submits the queued request to the node, if it may overlap with those in flight.
-    async fn submit_queued(&mut self) -> Result<(), CloseReason> {
-        let is_admitted = |queued: &mut QueuedRequest<'_>| {
-            self.pipeline.admits(PipelineClass::of(&queued.decoded.request))
+    async fn submit(&mut self, received: Received) -> Result<(), CloseReason> {
+        let received = if self.session.is_some() {
+            self.check_session(received).await?
+        } else {
+            Some(received)
         };
-        let Some(queued) = self.queued.take_if(is_admitted) else { return Ok(()) };
-        let queued =
-            if self.session.is_some() { self.check_session(queued).await? } else { Some(queued) };
-        let Some(QueuedRequest {
-            decoded: DecodedRequest { header, mut request },
-            length,
-            size_class,
-            reservation,
-        }) = queued
-        else {
+        let Some(Received { decoded, head, length, charge, demand }) = received else {
             return Ok(());
         };
+        let DecodedRequest { header, mut request } = decoded;
+        let size_class = self.classifier.classify(&request, length as u64);
         self.record_client_software(&request);
         let (outcome, completion) = oneshot::channel();
         let hook_outcome = self.intercept_request(&header, &mut request).await?;
-        let mut in_node = InFlightRequest {
+        let in_node = InFlightRequest {
             version: header.version,
             correlation_id: header.correlation_id,
-            class: PipelineClass::of(&request),
+            class: head.pipeline,
             bytes: length.max(REQUEST_BYTES_MIN),
             api_key: header.api_key,
-            waits_for_other_clients: waits_for_other_clients(&request),
+            waits_for_clients: head.waits_for_clients,
             may_precede_close: may_precede_close(&request),
+            has_no_response: matches!(&request, Request::Produce(it) if it.acks == 0),
             submitted_at: Instant::now(),
             completion,
-            reservation,
             interception: hook_outcome.interception,
         };
-        // The node limits the memory of such a request while it waits.
-        let is_handed_over = in_node.waits_for_other_clients && !in_node.reservation.is_empty();
-        let (queued, taken) = is_handed_over.then(oneshot::channel).unzip();
         let envelope = RequestEnvelope {
-            conn: self.id,
             version: header.version,
             client_id: header.client_id,
             request,
             size_class,
             reply: outcome,
-            _queued: queued,
+            charge,
+            demand,
         };
         match hook_outcome.rejection {
             Some(rejection) => {
                 // This cannot fail, because this connection holds the receiver.
-                let _ = envelope.reply.send(Completion::immediate(rejection));
+                let _ = envelope.reply.send(Completion::immediate(rejection, envelope.charge));
             }
             None => {
                 let submitted =
                     self.context.submit(NodeEvent::RequestEnvelope(Box::new(envelope))).await;
                 submitted.map_err(|CombinerClosed| CloseReason::Shutdown)?;
-                if let Some(taken) = taken {
-                    // The sender is only ever dropped.
-                    let _ = taken.await;
-                    in_node.reservation.shrink_to(0);
-                }
             }
         }
         if hook_outcome.was_held {
@@ -559,6 +445,7 @@ impl<'s> Connection<'s> {
     /// Records the client software name and version from an ApiVersions request.
     fn record_client_software(&mut self, request: &Request) {
         if let Request::ApiVersions(api_versions) = request {
+            self.is_broker.store(verdict_core::cluster::is_handshake(request), Ordering::Relaxed);
             self.software = Some(self.context.metrics.software.register(api_versions));
         }
     }
@@ -589,7 +476,7 @@ impl<'s> Connection<'s> {
         regions: OpenRegions,
     ) -> Result<(), CloseReason> {
         let parts = self.encode(version, correlation_id, response)?;
-        self.write(ResponseSend::new(parts, regions), || false).await
+        self.write(ResponseSend::new(parts, regions)).await
     }
 
     fn encode(
@@ -604,21 +491,15 @@ impl<'s> Connection<'s> {
         self.out.reserve(RESPONSE_BUFFER_BYTES);
         let parts = wire::encode_response_parts(version, correlation_id, &response, &mut self.out);
         // The buffer would otherwise keep the size of the largest response.
-        if parts
-            .as_ref()
-            .is_ok_and(|it| it.parts.iter().map(Bytes::len).sum::<usize>() > OWN_MEMORY_BYTES)
+        if parts.as_ref().is_ok_and(|it| it.parts.iter().map(Bytes::len).sum::<usize>() > OWN_BYTES)
         {
             self.out = BytesMut::new();
         }
         parts.map_err(CloseReason::Unencodable)
     }
 
-    /// `has_waiters` returns whether another client waits for memory that this connection holds.
-    async fn write(
-        &mut self,
-        mut out: ResponseSend,
-        has_waiters: impl Fn() -> bool,
-    ) -> Result<(), CloseReason> {
+    async fn write(&mut self, mut out: ResponseSend) -> Result<(), CloseReason> {
+        let mut pace = PeerPace::new(&self.context.memory, self.id);
         let bytes = out.remaining();
         let start = Instant::now();
         let mut progress = ReaderProgress::default();
@@ -628,9 +509,9 @@ impl<'s> Connection<'s> {
                 break written;
             }
             let undelivered = out.remaining() + self.stream.unsent_bytes();
-            let is_blocking_others = progress.was_slow(undelivered)
-                && (has_waiters() || self.context.response_memory.has_waiters());
-            if is_blocking_others || start.elapsed() > transfer_timeout(bytes) {
+            if pace.is_blocking(progress.was_slow(undelivered))
+                || start.elapsed() > transfer_timeout(bytes)
+            {
                 return Err(CloseReason::SlowPeer);
             }
         };

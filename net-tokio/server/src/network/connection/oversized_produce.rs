@@ -5,12 +5,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::AsyncRead;
 use tokio::time::timeout;
 use verdict_core::batch::{BatchError, BatchErrorReason, BatchHeader, ValidatedRecords};
-use verdict_core::wire::Request;
+use verdict_core::wire::{Request, RequestClass};
 use verdict_transport::framing::{FrameError, FrameReader};
 
 use super::close_reason::CloseReason;
-use super::{Connection, transfer_timeout};
-use crate::network::memory_pool::MemoryReservation;
+use super::receive::FrameSource;
+use super::transfer_timeout;
+use crate::dispatch::shared_memory::Charge;
+use crate::metrics::overload::SharedResource;
 
 const PRODUCE: u64 = 0;
 const FLEXIBLE_VERSION: u64 = 9;
@@ -43,19 +45,19 @@ impl DiscardedSets {
     }
 }
 
-impl<'s> Connection<'s> {
+impl FrameSource<'_> {
     /// Returns the frame with null in place of the discarded record sets. Not cancel safe.
     pub(super) async fn oversized_frame(
         &mut self,
         length: usize,
         discarded: &mut DiscardedSets,
-    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
-        let bytes_max = self.context.frame_bytes_max;
-        let mut reservation = self.context.request_pool.empty_reservation();
+    ) -> Result<Bytes, CloseReason> {
+        let bytes_max = self.context.budgets.input_max(RequestClass::Produce);
         let mut copy = FrameCopy {
-            frames: &mut self.frames,
-            stream: &mut self.stream,
-            reservation: &mut reservation,
+            frames: self.frames,
+            stream: self.stream,
+            charge: self.charge,
+            resource: &self.context.metrics.overload.request_memory,
             out: BytesMut::new(),
             length,
             left: length,
@@ -70,7 +72,7 @@ impl<'s> Connection<'s> {
             "rejected the records of a request that is too large for the memory limit; raise \
              verdict.memory.bytes"
         );
-        Ok((copy.out.freeze(), reservation))
+        Ok(copy.out.freeze())
     }
 }
 
@@ -79,10 +81,10 @@ impl<'s> Connection<'s> {
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub fn fuzz_oversized_produce(data: &[u8]) {
+    use verdict_core::request_memory::{Budgets, ChargeId};
     use verdict_core::wire::{DecodeLimits, decode_request};
 
-    use crate::metrics::overload::SharedResource;
-    use crate::network::memory_pool::MemoryPool;
+    use crate::dispatch::shared_memory::SharedMemory;
 
     const BYTES_MAX: usize = 4 << 10;
     let partitions =
@@ -93,12 +95,15 @@ pub fn fuzz_oversized_produce(data: &[u8]) {
             }
             _ => None,
         };
-    let pool = MemoryPool::new(BYTES_MAX, SharedResource::new("", ""));
+    let memory = SharedMemory::new(Budgets::new(&Default::default()));
+    let id =
+        ChargeId { conn: verdict_core::io::ConnId(1), number: 1, class: RequestClass::Produce };
     let frame = [&[0; size_of::<u32>()], data].concat();
     let mut copy = FrameCopy {
         frames: &mut FrameReader::new(usize::MAX),
         stream: &mut &frame[..],
-        reservation: &mut pool.empty_reservation(),
+        charge: &mut Charge::new(&memory, id),
+        resource: &SharedResource::new("", ""),
         out: BytesMut::new(),
         length: data.len(),
         left: data.len(),
@@ -116,10 +121,11 @@ pub fn fuzz_oversized_produce(data: &[u8]) {
 }
 
 /// Copies the fields of a frame as they arrive.
-struct FrameCopy<'a, 's, R> {
+struct FrameCopy<'a, R> {
     frames: &'a mut FrameReader,
     stream: &'a mut R,
-    reservation: &'a mut MemoryReservation<'s>,
+    charge: &'a mut Charge,
+    resource: &'a SharedResource,
     out: BytesMut,
     length: usize,
     /// The bytes of the frame that have not been read.
@@ -128,7 +134,7 @@ struct FrameCopy<'a, 's, R> {
     is_flexible: bool,
 }
 
-impl<R: AsyncRead + Unpin> FrameCopy<'_, '_, R> {
+impl<R: AsyncRead + Unpin> FrameCopy<'_, R> {
     async fn produce(&mut self, discarded: &mut DiscardedSets) -> Result<(), CloseReason> {
         self.frames.next_bytes(self.stream, size_of::<u32>()).await?;
         if self.number(2).await? != PRODUCE {
@@ -187,7 +193,7 @@ impl<R: AsyncRead + Unpin> FrameCopy<'_, '_, R> {
 
     async fn read(&mut self, count: usize) -> Result<Bytes, CloseReason> {
         self.left = self.left.checked_sub(count).ok_or(FrameError::Truncated)?;
-        // The reservation covers what has been kept, so a stalled peer must not hold it for long.
+        // The charge covers what has been kept, so a stalled peer must not hold it for long.
         let bytes = timeout(transfer_timeout(0), self.frames.next_bytes(self.stream, count)).await;
         Ok(bytes.map_err(|_| CloseReason::SlowPeer)??)
     }
@@ -205,7 +211,7 @@ impl<R: AsyncRead + Unpin> FrameCopy<'_, '_, R> {
         }
         while count > 0 {
             let bytes = self.read(count.min(CHUNK_BYTES)).await?;
-            self.reservation.grow_to(self.out.len() + bytes.len()).await;
+            self.charge.grow_input(self.out.len() + bytes.len(), self.resource).await;
             self.out.put_slice(&bytes);
             count -= bytes.len();
         }

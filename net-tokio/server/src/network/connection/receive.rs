@@ -1,33 +1,50 @@
-//! Reads and decodes requests within the memory limit.
+//! Reads and decodes requests within the [budgets](verdict_core::request_memory) for their input.
 //!
-//! A request reserves memory for its frame as the bytes arrive, regardless of its length prefix. Before it
-//! is decoded, it reserves the memory for everything that the broker builds from it.
+//! A request stays in its socket until the pipeline admits it. It is then charged for its frame as the bytes
+//! arrive, regardless of its length prefix, and for its decoded form before that is built.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 use verdict_core::batch::{BatchErrorReason, ValidatedRecords};
-use verdict_core::wire::{CheckedRequest, DecodedRequest, Request};
+use verdict_core::request_memory::{Demand, OWN_BYTES};
+use verdict_core::wire::{CheckedRequest, DecodedRequest, Request, RequestClass, RequestHead};
+use verdict_transport::framing::{FrameReader, READ_AHEAD_BYTES};
 
 use super::close_reason::CloseReason;
 use super::oversized_produce::DiscardedSets;
-use super::{Connection, OWN_MEMORY_BYTES, OWN_REQUEST_BYTES_MAX, QueuedRequest, transfer_timeout};
-use crate::network::memory_pool::{MemoryPool, MemoryReservation};
-use crate::network::slow_peer::{ProgressWindow, WINDOW};
+use super::{Connection, ConnectionContext, transfer_timeout};
+use crate::dispatch::shared_memory::Charge;
+use crate::network::slow_peer::{PeerPace, ProgressWindow, WINDOW};
+use crate::network::stream::ConnectionStream;
 
-/// A request whose frame has arrived, and that waits for the memory to be decoded.
-pub(super) struct UndecodedRequest<'s> {
-    checked: CheckedRequest,
+/// The factor by which the memory for a decompression grows with each attempt.
+const DECOMPRESSION_GROWTH: usize = 4;
+
+/// A request that the pipeline has admitted. It outlives a read that is cancelled to send a response.
+pub(super) struct Incoming {
+    head: RequestHead,
     length: usize,
-    reservation: MemoryReservation<'s>,
-    /// The memory of the frame alone, if `reservation` has moved to the pool for descriptions.
-    frame_reservation: Option<MemoryReservation<'s>>,
-    /// The memory that needs no reservation.
-    own_bytes: usize,
-    /// Whether a batch is known to decompress to more than a thread may use without a reservation.
-    has_large_batch: bool,
+    pub(super) charge: Charge,
+    stage: Stage,
     discarded: DiscardedSets,
+}
+
+enum Stage {
+    Arriving,
+    Checked(CheckedRequest),
+    /// A batch decompresses to more than a thread may use without a charge. The next attempt allows this size.
+    Decompressing(CheckedRequest, usize),
+}
+
+/// A request that can be submitted to the node.
+pub(super) struct Received {
+    pub(super) decoded: DecodedRequest,
+    pub(super) head: RequestHead,
+    pub(super) length: usize,
+    pub(super) charge: Charge,
+    pub(super) demand: Demand,
 }
 
 fn has_large_batch(decoded: &DecodedRequest) -> bool {
@@ -37,136 +54,160 @@ fn has_large_batch(decoded: &DecodedRequest) -> bool {
     })
 }
 
-const fn is_wide_description(request: &Request) -> bool {
-    request.describes_state() && !request.is_narrow_description()
+const fn check_size(bytes: usize, bytes_max: usize) -> Result<(), CloseReason> {
+    if bytes > bytes_max { Err(CloseReason::ExceedsMemory { bytes, bytes_max }) } else { Ok(()) }
 }
 
-impl<'s> Connection<'s> {
+impl Connection<'_> {
     /// Reads the next request when none is in flight.
-    pub(super) async fn read_request(&mut self) -> Result<QueuedRequest<'s>, CloseReason> {
-        if self.undecoded.is_none() {
+    pub(super) async fn read_request(&mut self) -> Result<Received, CloseReason> {
+        if self.incoming.is_none() {
             let length = self.next_length().await?;
-            self.receive(length).await?;
+            let head = self.read_head(length).await?;
+            self.begin(head, length);
         }
-        self.decode().await
+        self.receive().await
     }
 
-    /// Reads the next request while others are in flight. Neither the idle timeout nor shutdown
-    /// interrupts this, so that the pending responses are still sent. Cancel safe.
-    pub(super) async fn read_ahead(&mut self) -> Result<QueuedRequest<'s>, CloseReason> {
-        if self.undecoded.is_none() {
+    /// Reads the next request while others are in flight. Returns `None` if it must wait for them. Neither the
+    /// idle timeout nor shutdown interrupts this, so that the pending responses are still sent. Cancel safe.
+    pub(super) async fn read_ahead(&mut self) -> Result<Option<Received>, CloseReason> {
+        if self.incoming.is_none() {
             let length = self.frames.length(&mut self.stream).await?.ok_or(CloseReason::Peer)?;
-            if length > self.context.frame_bytes_max {
-                // Reading it cannot be cancelled, so it waits until no response is pending.
-                std::future::pending::<()>().await;
+            let head = self.read_head(length).await?;
+            // The reading of an oversized frame cannot be cancelled.
+            let is_oversized = length > self.context.budgets.input_max(head.class);
+            if is_oversized || !self.pipeline.admits(head.pipeline) {
+                return Ok(None);
             }
-            self.receive(length).await?;
+            self.begin(head, length);
         }
-        self.decode().await
+        self.receive().await.map(Some)
     }
 
-    /// Reads a frame and checks it against its schema. Cancel safe if the frame fits into the memory.
-    async fn receive(&mut self, length: usize) -> Result<(), CloseReason> {
-        let context = self.context;
-        let is_own = self.in_flight_bytes == 0 && length <= OWN_REQUEST_BYTES_MAX;
-        let pool = if is_own { &context.small_request_pool } else { &context.request_pool };
-        let own_bytes = if is_own { OWN_MEMORY_BYTES } else { 0 };
-        let mut discarded = DiscardedSets::default();
-        let (frame, reservation) = if length > context.frame_bytes_max {
-            Box::pin(self.oversized_frame(length, &mut discarded)).await?
-        } else {
-            self.next_frame(length, pool, own_bytes).await?
-        };
-        let length = frame.len();
-        let checked = CheckedRequest::new(frame, &context.limits)?;
-        self.last_header = Some(checked.header.clone());
-        let bytes_max = context.frame_bytes_max.saturating_mul(2);
-        if checked.memory_bytes > bytes_max {
-            return Err(CloseReason::ExceedsMemory { bytes: checked.memory_bytes, bytes_max });
-        }
-        self.undecoded = Some(UndecodedRequest {
-            checked,
-            length,
-            reservation,
-            frame_reservation: None,
-            own_bytes,
-            has_large_batch: false,
-            discarded,
-        });
-        Ok(())
+    async fn read_head(&mut self, length: usize) -> Result<RequestHead, CloseReason> {
+        let start = self.frames.peek(&mut self.stream, length.min(RequestHead::BYTES));
+        let start = timeout(transfer_timeout(0), start).await;
+        Ok(RequestHead::read(start.map_err(|_| CloseReason::SlowPeer)??))
     }
 
-    /// Waits for the memory of the request that has been received, and decodes it. Cancel safe.
-    async fn decode(&mut self) -> Result<QueuedRequest<'s>, CloseReason> {
+    fn begin(&mut self, head: RequestHead, length: usize) {
+        let (charge, discarded) = (self.new_charge(head.class), DiscardedSets::default());
+        self.incoming = Some(Incoming { head, length, charge, stage: Stage::Arriving, discarded });
+    }
+
+    /// Takes the incoming request through its stages. Cancel safe if the frame fits into the memory.
+    async fn receive(&mut self) -> Result<Received, CloseReason> {
         let context = self.context;
+        let incoming = self.incoming.as_mut().expect("a request has begun");
+        let (head, length) = (incoming.head, incoming.length);
+        // The read buffer of a larger frame fills faster than it is charged.
+        let is_own = self.in_flight_bytes == 0 && length <= READ_AHEAD_BYTES;
+        let own_bytes = if is_own { OWN_BYTES } else { 0 };
+        if matches!(incoming.stage, Stage::Arriving) {
+            let input_max = context.budgets.input_max(head.class);
+            let mut reader = FrameSource {
+                frames: &mut self.frames,
+                stream: &mut self.stream,
+                context,
+                charge: &mut incoming.charge,
+            };
+            let frame = if length > input_max && head.class == RequestClass::Produce {
+                Box::pin(reader.oversized_frame(length, &mut incoming.discarded)).await?
+            } else {
+                check_size(length, input_max)?;
+                reader.next_frame(length, own_bytes).await?
+            };
+            let checked = CheckedRequest::new(frame, &context.limits)?;
+            self.last_header = Some(checked.header.clone());
+            check_size(checked.memory_bytes, context.budgets.work_max())?;
+            if head.class != RequestClass::Produce {
+                check_size(checked.input_bytes, input_max)?;
+            }
+            incoming.stage = Stage::Checked(checked);
+        }
+        let (mut decoded, demand) = incoming.decode(context, own_bytes).await?;
+        let Incoming { charge, discarded, .. } = self.incoming.take().expect("it was just used");
+        discarded.mark_in(&mut decoded.request);
+        Ok(Received { decoded, head, length, charge, demand })
+    }
+}
+
+impl Incoming {
+    /// Waits for the memory of a request that has arrived, and decodes it. Cancel safe.
+    async fn decode(
+        &mut self,
+        context: &ConnectionContext,
+        own_bytes: usize,
+    ) -> Result<(DecodedRequest, Demand), CloseReason> {
         loop {
-            let next = self.undecoded.as_mut().expect("a frame has been received");
-            let bytes = next.checked.memory_bytes.saturating_sub(next.own_bytes);
-            let limits =
-                if next.has_large_batch { &context.limits } else { &context.uncharged_limits };
-            let decompressed_bytes =
-                if next.has_large_batch { limits.screen.max_decompressed_batch_bytes } else { 0 };
-            next.reservation.grow_to(bytes + decompressed_bytes).await;
-            let mut next = self.undecoded.take().expect("it was just used");
-            let mut decoded = next.checked.decode(limits)?;
-            if next.has_large_batch {
-                next.reservation.shrink_to(bytes);
-            } else if has_large_batch(&decoded) {
-                // The small pool must not wait for the decompression.
-                if next.own_bytes > 0 {
-                    next.reservation = context.request_pool.empty_reservation();
+            let (checked, decoded, allowed_bytes) = match &mut self.stage {
+                Stage::Arriving => unreachable!("the frame has arrived"),
+                Stage::Checked(checked) => {
+                    let bytes = checked.input_bytes;
+                    let resource = &context.metrics.overload.request_memory;
+                    self.charge.grow_input(bytes.saturating_sub(own_bytes), resource).await;
+                    let limits = &context.uncharged_limits;
+                    let decoded = checked.decode(limits)?;
+                    if checked.input_bytes > bytes.max(own_bytes) {
+                        self.charge
+                            .with(|it, id| it.set_input(id, checked.input_bytes - own_bytes));
+                    }
+                    (checked, decoded, limits.screen.max_decompressed_batch_bytes)
                 }
-                self.undecoded = Some(UndecodedRequest { has_large_batch: true, ..next });
-                continue;
-            } else if bytes > 0
-                && next.frame_reservation.is_none()
-                && is_wide_description(&decoded.request)
-            {
-                let moved = context.description_pool.empty_reservation();
-                let mut frame = std::mem::replace(&mut next.reservation, moved);
-                frame.shrink_to(next.length.saturating_sub(next.own_bytes));
-                self.undecoded = Some(UndecodedRequest { frame_reservation: Some(frame), ..next });
-                continue;
+                Stage::Decompressing(checked, bytes) => {
+                    let mut limits = context.limits.clone();
+                    limits.screen.max_decompressed_batch_bytes = *bytes;
+                    let decoded = self.charge.with_work(*bytes, || checked.decode(&limits)).await?;
+                    (checked, decoded, *bytes)
+                }
+            };
+            let bytes_max = context.limits.screen.max_decompressed_batch_bytes;
+            if allowed_bytes >= bytes_max || !has_large_batch(&decoded) {
+                return Ok((decoded, Demand::of(self.head, checked, own_bytes)));
             }
-            next.discarded.mark_in(&mut decoded.request);
-            let UndecodedRequest { length, reservation, .. } = next;
-            let size_class = self.classifier.classify(&decoded.request, length as u64);
-            return Ok(QueuedRequest { decoded, length, size_class, reservation });
+            let bytes = allowed_bytes.saturating_mul(DECOMPRESSION_GROWTH).min(bytes_max);
+            self.stage = Stage::Decompressing(checked.clone(), bytes);
         }
     }
+}
 
-    /// Reads a frame of the given length, reserving memory from a pool as it arrives, apart from its first
-    /// `own_bytes`. Cancel safe.
+/// What it takes to read a frame and to charge for it.
+pub(super) struct FrameSource<'c> {
+    pub(super) frames: &'c mut FrameReader,
+    pub(super) stream: &'c mut ConnectionStream,
+    pub(super) context: &'c ConnectionContext,
+    pub(super) charge: &'c mut Charge,
+}
+
+impl FrameSource<'_> {
+    /// Reads a frame of the given length, and charges for all but `own_bytes` as it arrives. Cancel safe.
     pub(super) async fn next_frame(
         &mut self,
         length: usize,
-        pool: &'s MemoryPool,
         own_bytes: usize,
-    ) -> Result<(Bytes, MemoryReservation<'s>), CloseReason> {
-        let mut reservation = pool.empty_reservation();
+    ) -> Result<Bytes, CloseReason> {
+        let overload = &self.context.metrics.overload;
+        let is_login = self.charge.id.class == RequestClass::Login;
+        let resource = if is_login { &overload.login_memory } else { &overload.request_memory };
+        let mut pace = PeerPace::new(&self.context.memory, self.charge.id.conn);
         let mut reading = Duration::ZERO;
         let mut progress = ProgressWindow::default();
-        loop {
-            let missing = self.frames.missing(length);
-            let arrived = length.saturating_sub(missing);
-            reservation
-                .grow_to((arrived + self.frames.step(length)).saturating_sub(own_bytes))
-                .await;
-            if missing == 0 {
-                break;
-            }
+        while let missing @ 1.. = self.frames.missing(length) {
+            let arrived = length - missing;
+            let bytes = (arrived + self.frames.step(length)).saturating_sub(own_bytes);
+            self.charge.grow_input(bytes, resource).await;
             let start = Instant::now();
-            let read = self.frames.read_some(&mut self.stream, length);
-            if let Ok(read) = timeout(WINDOW, read).await {
+            if let Ok(read) = timeout(WINDOW, self.frames.read_some(self.stream, length)).await {
                 read?;
             }
             reading += start.elapsed();
-            let is_blocking_others =
-                length > own_bytes && progress.was_slow(reading, arrived) && pool.has_waiters();
-            if is_blocking_others || reading > transfer_timeout(arrived) {
+            let is_blocking =
+                progress.was_slow(reading, arrived).is_some_and(|it| pace.is_blocking(it));
+            if is_blocking || reading > transfer_timeout(arrived) {
                 return Err(CloseReason::SlowPeer);
             }
         }
-        Ok((self.frames.take(length), reservation))
+        Ok(self.frames.take(length))
     }
 }

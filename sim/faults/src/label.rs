@@ -274,6 +274,8 @@ labels! {
     HoldEnd: Detail = "hold.end",
     /// How long the end of a connection follows its late request.
     ConnectionEnd: Detail = "net.connection.end",
+    /// How much memory a request is charged for, and how slowly its response is read.
+    RequestWidth: Detail = "memory.request_width",
 }
 
 impl Label {

@@ -11,6 +11,7 @@ use verdict_core::cluster::{
 };
 use verdict_core::io::{ConnId, IoQueue, RequestId, Ticket};
 use verdict_core::partition::RecompressionResult;
+use verdict_core::request_memory::ChargeId;
 use verdict_core::wire::{Request, Response};
 
 use crate::faults::choices::Situation;
@@ -65,6 +66,8 @@ pub(crate) enum ScheduledEvent {
     JobDone { broker: usize, incarnation: u32, ticket: Ticket, done: Box<CleanerJobResult> },
     /// A broker has recompressed the batches of a request.
     Recompressed { broker: usize, incarnation: u32, id: RequestId, done: RecompressionResult },
+    /// A slow client has read a response, whose memory becomes free.
+    ResponseRead { broker: usize, incarnation: u32, charge: ChargeId },
     /// A node restarts.
     Restart { broker: usize, incarnation: u32 },
     /// The supervisor kills a node that reported a fatal error.

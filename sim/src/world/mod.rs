@@ -269,6 +269,7 @@ impl World {
 
     pub(crate) fn run_to_end(&mut self) {
         while self.step() {}
+        self.brokers.iter_mut().for_each(Broker::remove_memory_limit);
         self.env.encodes_messages = false;
         self.env.batches_requests = false;
         self.env.check_exemptions_of_other_brokers();
@@ -403,6 +404,11 @@ impl World {
         if self.targets_stopped_broker(&event) {
             return false;
         }
+        self.pass_to_target(event);
+        true
+    }
+
+    fn pass_to_target(&mut self, event: ScheduledEvent) {
         let env = &mut self.env;
         match event {
             // A conformance check relies on being the only client.
@@ -440,6 +446,9 @@ impl World {
             ScheduledEvent::Recompressed { broker, id, done, .. } => {
                 self.brokers[broker].recompressed(env, id, done);
             }
+            ScheduledEvent::ResponseRead { broker, charge, .. } => {
+                self.brokers[broker].response_read(env, charge);
+            }
             ScheduledEvent::Restart { broker, incarnation } => {
                 self.brokers[broker].restart(env, incarnation);
             }
@@ -465,7 +474,6 @@ impl World {
             }
             ScheduledEvent::ScriptedFault => env.scripted_faults.time(env.now_us),
         }
-        true
     }
 
     fn apply_due_faults(&mut self) {
@@ -481,6 +489,7 @@ impl World {
             ScheduledEvent::Tick { broker, incarnation }
             | ScheduledEvent::FileDone { broker, incarnation, .. }
             | ScheduledEvent::Recompressed { broker, incarnation, .. }
+            | ScheduledEvent::ResponseRead { broker, incarnation, .. }
             | ScheduledEvent::BucketData { broker, incarnation, .. }
             | ScheduledEvent::BucketTimer { broker, incarnation }
             | ScheduledEvent::JobDone { broker, incarnation, .. } => {
@@ -543,6 +552,7 @@ impl World {
             | ScheduledEvent::LeaderUpdate { broker }
             | ScheduledEvent::JobDone { broker, .. }
             | ScheduledEvent::Recompressed { broker, .. }
+            | ScheduledEvent::ResponseRead { broker, .. }
             | ScheduledEvent::FileDone { broker, .. } => self.brokers[*broker].paused_until_us(),
             _ => return None,
         };

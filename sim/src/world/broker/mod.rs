@@ -9,6 +9,7 @@ mod encoding;
 mod file_io;
 mod log_reader;
 mod replacement;
+mod request_memory;
 mod requests;
 mod startup_handshake;
 
@@ -27,6 +28,7 @@ use verdict_page::StepKind;
 
 use self::clock::MonotonicClock;
 use self::crashes::{CrashWindow, MarkCounts};
+use self::request_memory::SimMemory;
 use self::requests::{ActiveRequest, BrokerConnection};
 use super::plan::set_property;
 use super::power_loss::TurnTracker;
@@ -126,6 +128,7 @@ pub(crate) struct Broker {
     /// The number of queued requests on all connections.
     queued_requests: usize,
     requests: ChunkMap<RequestId, ActiveRequest>,
+    memory: Option<Box<SimMemory>>,
     /// Whether the current input is a timer.
     handles_tick: bool,
     next_request: u64,
@@ -204,6 +207,7 @@ impl Broker {
             next_accepted: None,
             queued_requests: 0,
             requests: ChunkMap::new(),
+            memory: None,
             handles_tick: false,
             next_request: 1,
             inputs_until_crash: None,
@@ -324,6 +328,7 @@ impl Broker {
             config.limits.index_bytes = items.get() as u64;
         }
         config.limits.set_state_bytes(StateKind::TransactionalIds, self.id_bytes_max);
+        self.memory = SimMemory::new(&mut config);
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),
             BrokerMode::Clustered => Node::member(config),
@@ -451,6 +456,7 @@ impl Broker {
         env.note_crash();
         self.damage_disk(env);
         self.requests.clear();
+        self.memory = None;
         self.queued_requests = 0;
         for conn in core::mem::take(&mut self.conns).into_keys() {
             env.break_link(conn);
@@ -695,7 +701,7 @@ impl Broker {
         match output {
             Output::Respond { id, response } => self.respond(env, id, response),
             Output::Silent { id } => {
-                self.finish(id);
+                self.finish(env, id);
             }
             Output::Disconnect { id, reason } => self.disconnect(env, id, reason),
             Output::File { ticket, op } => self.submit(env, ticket, op),

@@ -50,6 +50,7 @@ impl Broker {
             | ScheduledEvent::FileDone { broker, incarnation, .. }
             | ScheduledEvent::JobDone { broker, incarnation, .. }
             | ScheduledEvent::Recompressed { broker, incarnation, .. }
+            | ScheduledEvent::ResponseRead { broker, incarnation, .. }
             | ScheduledEvent::Kill { broker, incarnation }
             | ScheduledEvent::ClusterInput { broker, incarnation, .. }
             | ScheduledEvent::BucketData { broker, incarnation, .. }

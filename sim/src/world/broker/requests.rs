@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use verdict_core::io::{ConnId, Input, RequestId};
 use verdict_core::node::Node;
+use verdict_core::request_memory::{Admitted, ChargeId};
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::pipelining::{Pipeline, PipelineClass};
 use verdict_core::wire::{Request, Response, code_of};
@@ -13,6 +14,7 @@ use super::combined_requests::{Layout, may_combine, single_batch};
 use super::{Broker, ShutdownState, encoding};
 use crate::env::Env;
 use crate::env::client_library::ClientLibrary;
+use crate::env::event_queue::ScheduledEvent;
 use crate::env::late_requests::Purpose;
 use crate::env::reads::{PendingRead, ResponseContext};
 use crate::faults::choices::{Choices, Label};
@@ -190,14 +192,15 @@ impl Broker {
         let is_admitted = connection.admits(&request);
         let keeps_order = env.batches_requests || env.pipelines_requests;
         let has_lingered = keeps_order && is_admitted && !connection.queued.is_empty();
-        if !is_admitted || lingers || has_lingered {
+        let needs_memory = self.memory.is_some();
+        if !is_admitted || lingers || has_lingered || needs_memory {
             connection.queued.push_back((corr, version, request));
             self.queued_requests += 1;
-            if has_lingered && !lingers {
+            if (has_lingered || needs_memory) && !lingers {
                 self.next_requests(env);
             }
         } else {
-            self.dispatch_request(env, conn, corr, version, request);
+            self.dispatch_request(env, conn, (corr, version, request), None);
         }
     }
 
@@ -293,10 +296,12 @@ impl Broker {
         &mut self,
         env: &mut Env,
         conn: ConnId,
-        corr: u32,
-        mut version: i16,
-        mut request: Box<Request>,
+        (corr, mut version, mut request): QueuedRequest,
+        admitted: Option<Admitted>,
     ) {
+        if let Some(admitted) = admitted {
+            admitted.limit_response(&mut request);
+        }
         let id = RequestId(self.next_request);
         self.next_request += 1;
         let mut active = self.begin_request(env, RequestKey { conn, corr }, version, &request);
@@ -334,7 +339,14 @@ impl Broker {
             self.handle(env, Input::LoggedIn { conn, principal });
         }
         let client_id = Arc::clone(env.peer(conn).map_or(&self.client_id, |peer| &peer.client_id));
+        if let (Some(admitted), Some(memory), Some(node)) = (admitted, &mut self.memory, &self.node)
+        {
+            memory.begin_step(id, admitted.id, node.view().request_memory());
+        }
         self.handle(env, Input::Request { id, conn, version, client_id, request: *request });
+        if let Some(Admitted { fetch_state_excess: bytes @ 1.., .. }) = admitted {
+            self.handle(env, Input::ReleaseFetchState { bytes });
+        }
     }
 
     pub(in crate::world) fn conn_closed(&mut self, env: &mut Env, conn: ConnId) {
@@ -343,13 +355,14 @@ impl Broker {
             self.queued_requests -= closed.queued.len();
             closed.queued.iter().for_each(|(corr, ..)| env.note_lost(conn, *corr));
             self.requests.retain(|_, request| request.conn != conn);
+            self.memory.iter_mut().for_each(|memory| memory.on_closed(conn));
             self.handle(env, Input::ConnectionClosed { conn });
         }
     }
 
     /// Closes the connection of a request, as the node has asked.
     pub(super) fn disconnect(&mut self, env: &mut Env, id: RequestId, reason: &str) {
-        let Some(request) = self.finish(id) else { return };
+        let Some(request) = self.finish(env, id) else { return };
         self.trace_line(env, || format!("closes connection {}: {reason}", request.conn.0));
         if !self.is_serving_normally() {
             // A real client has awaited ApiVersions first, so this close fails its attempt to connect.
@@ -378,7 +391,14 @@ impl Broker {
     }
 
     /// Completes a request, which lets its connection pass the next one to the node.
-    pub(super) fn finish(&mut self, id: RequestId) -> Option<ActiveRequest> {
+    pub(super) fn finish(&mut self, env: &mut Env, id: RequestId) -> Option<ActiveRequest> {
+        if let Some((charge, us)) = self.memory.as_mut().and_then(|memory| memory.finish(env, id)) {
+            let (broker, incarnation) = (self.index, self.incarnation);
+            env.queue.push(
+                env.now_us + us,
+                ScheduledEvent::ResponseRead { broker, incarnation, charge },
+            );
+        }
         let done = self.requests.remove(&id)?;
         if let Some(connection) = self.conns.get_mut(&done.conn) {
             connection.in_flight.retain(|(other, _)| *other != id);
@@ -387,34 +407,54 @@ impl Broker {
         Some(done)
     }
 
+    pub(in crate::world) fn response_read(&mut self, env: &mut Env, charge: ChargeId) {
+        self.memory.iter_mut().for_each(|memory| memory.release(charge));
+        self.next_requests(env);
+    }
+
+    pub(in crate::world) fn remove_memory_limit(&mut self) {
+        (self.memory, self.config.limits.request_bytes) = (None, u64::MAX);
+    }
+
+    /// Returns a connection whose next request the node can take.
+    fn next_admitted(&mut self, env: &mut Env) -> Option<(ConnId, Option<Admitted>)> {
+        let mut ready = self.conns.iter().filter_map(|(conn, connection)| {
+            Some((*conn, connection.queued.front().filter(|it| connection.admits(&it.2))?))
+        });
+        let Some((memory, node)) = self.memory.as_mut().zip(self.node.as_ref()) else {
+            return ready.next().map(|(conn, _)| (conn, None));
+        };
+        ready.for_each(|(conn, (_, version, request))| memory.offer(env, conn, *version, request));
+        let admitted = memory.admit(env, node.view().request_memory())?;
+        Some((admitted.id.conn, Some(admitted)))
+    }
+
     pub(super) fn next_requests(&mut self, env: &mut Env) {
-        if self.queued_requests == 0 {
+        if self.queued_requests == 0 && self.memory.is_none() {
             return;
         }
-        let next = self.conns.iter_mut().find_map(|(&conn, connection)| {
-            if !connection.admits(&connection.queued.front()?.2) {
-                return None;
+        let Some((conn, admitted)) = self.next_admitted(env) else { return };
+        let queued = self.conns.get_mut(&conn).and_then(|it| it.queued.pop_front());
+        let waiting = queued.expect("the connection has a request");
+        self.queued_requests -= 1;
+        // The client may have abandoned the request while it was queued.
+        let key = RequestKey { conn, corr: waiting.0 };
+        if env.was_reset(conn) && !may_be_late(env, key, &waiting.2, waiting.1) {
+            env.note_lost(conn, waiting.0);
+            if let Some((memory, admitted)) = self.memory.as_mut().zip(admitted) {
+                memory.release(admitted.id);
             }
-            connection.queued.pop_front().map(|waiting| (conn, waiting))
-        });
-        if let Some((conn, waiting)) = next {
-            self.queued_requests -= 1;
-            // The client may have abandoned the request while it was queued.
-            let key = RequestKey { conn, corr: waiting.0 };
-            if env.was_reset(conn) && !may_be_late(env, key, &waiting.2, waiting.1) {
-                env.note_lost(conn, waiting.0);
-                return self.next_requests(env);
-            }
-            let (corr, version, request) = waiting;
-            self.dispatch_request(env, conn, corr, version, request);
+            return self.next_requests(env);
         }
+        self.dispatch_request(env, conn, waiting, admitted);
     }
 
     /// Sends a response after those to the earlier requests of its connection.
     pub(super) fn respond(&mut self, env: &mut Env, id: RequestId, response: Response) {
-        let Some(conn) = self.requests.get(&id).map(|request| request.conn) else {
+        let Some(&ActiveRequest { conn, version, .. }) = self.requests.get(&id) else {
             return self.respond_now(env, id, response);
         };
+        self.memory.iter_mut().for_each(|memory| memory.on_response(id, version, &response));
         let in_flight =
             self.conns.get_mut(&conn).into_iter().flat_map(|state| &mut state.in_flight);
         if let Some((_, waiting)) = in_flight.skip(1).find(|(other, _)| *other == id) {
@@ -441,7 +481,7 @@ impl Broker {
         if let Err(what) = file_regions::read_regions(&mut response, &self.disk) {
             env.history.push(env.now_us, 0, Event::Misnamed { what });
         }
-        let Some(mut request) = self.finish(id) else { return };
+        let Some(mut request) = self.finish(env, id) else { return };
         let ActiveRequest { conn, api, .. } = request;
         if let Some(state) = self.conns.get_mut(&conn) {
             state.has_responded = true;

@@ -249,6 +249,11 @@ pub(super) fn set_property(
         }
         HELD_REQUESTS => config.holds_txn_requests = number()? > 0,
         SHARED_SYNCS => config.shares_txn_syncs = number()? > 0,
+        // The limit applies only to requests.
+        "sim.memory.bytes" => {
+            config.verdict_inflight_bytes = (number()? / 16).max(1);
+            config.limits.request_bytes = number()? / 8;
+        }
         "sim.segment.bytes.max" => config.segment_bytes_max = number()? as _,
         "sim.segment.bytes" => config.log_segment_bytes = number()? as _,
         _ => config.set(key, value).map_err(|error| format!("{key}={value}: {error}"))?,

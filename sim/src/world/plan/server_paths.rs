@@ -37,6 +37,7 @@ pub(super) fn draw(
         draw("verdict.durability", 4, &["os"; 3]);
         draw("verdict.scrub.interval.ms", 4, &["500"]);
     }
+    draw("sim.memory.bytes", 8, &["67108864"]);
 }
 
 const SHARE_INTERVAL: &str = "group.share.assignment.interval.ms";

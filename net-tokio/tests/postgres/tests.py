@@ -76,7 +76,7 @@ class Tests:
                 f"--{flag}={script} {action} {primary.data.parent}"
                 for flag, action in [("kill", "kill"), ("start", "promote")]
             ]
-            faults = ["--faults=bucket,crash,bucket,long-crash", f"--rounds={2 * self.failovers}"]
+            faults = ["--faults=bucket,kill-broker,bucket,long-crash", f"--rounds={2 * self.failovers}"]
             options = ["--brokers=3", "-o", "verdict.lease.ms=2000", *commands, *faults]
             print(self.run("torture", "--bucket", url(primary, standby), *options))
             timelines = [int(it.stem, 16) for it in primary.data.parent.glob("*/pg_wal/*.history")]

@@ -31,7 +31,7 @@ save_crates() {
     (
         cd target
         shopt -s nullglob
-        printf '%s\n' {debug,clippy/debug,sim,madsim/debug}/{.fingerprint/*,build/*,deps/lib*.{rlib,rmeta,so,a},deps/*.d} |
+        printf '%s\n' {debug,clippy/debug,sim,madsim/debug}/build/* |
             grep -v verdict | tar -cf "$archive.part" -T -
     )
     rm -f "${archive%.*.tar}".*.tar

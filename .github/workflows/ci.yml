@@ -27,7 +27,7 @@ jobs:
           - { name: builds, stages: builds }
     env:
       # The minimum supported version, `rust-version` in Cargo.toml.
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       STAGES: ${{ matrix.stages }}
     steps:
       - uses: actions/checkout@v4
@@ -65,7 +65,7 @@ jobs:
       matrix:
         runner: [macos-15, ubuntu-24.04-arm]
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v4
       - name: Install Rust

@@ -26,7 +26,7 @@ jobs:
         stage: [advisories, nightly_seeds, nightly_builds, nightly_fuzz, nightly_servers]
     env:
       # The minimum supported version, `rust-version` in Cargo.toml.
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       NIGHTLY_FROM: ${{ inputs.from }}
       NIGHTLY_HOURS: ${{ inputs.hours || '3' }}
       STAGE: ${{ matrix.stage }}

@@ -15,7 +15,7 @@ static WORST_EXIT_CODE: AtomicU8 = AtomicU8::new(0);
 pub fn found(code: u8) {
     let worse = |known: u8| Some(worst([known, code].into_iter()));
     // The closure always returns `Some`, so the update cannot fail.
-    let _ = WORST_EXIT_CODE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, worse);
+    let _ = WORST_EXIT_CODE.try_update(Ordering::Relaxed, Ordering::Relaxed, worse);
 }
 
 /// Writes a line, or exits the process if the write fails.

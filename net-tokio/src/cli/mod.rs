@@ -188,13 +188,11 @@ fn without_secret(
 }
 
 /// Parses the command line, runs the subcommand and returns the exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     main_with_version(env!("CARGO_PKG_VERSION").to_owned())
 }
 
 /// Like [`main`], with the text that `--version` prints.
-#[must_use]
 pub fn main_with_version(version: String) -> ExitCode {
     let matches = Cli::command().version(version).try_get_matches();
     let matches = matches.unwrap_or_else(|error| without_secret(error, std::env::args_os()).exit());

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TextIO, TypeVar
+from typing import TextIO
 
 from applications import (
     ANOMALIES,
@@ -56,12 +56,11 @@ CLIENTS = [f"{library}.{style}" for library, styles in STYLES.items() for style 
 # These do not retry every request, so a disruption affects them by chance, and they get more instances.
 NOT_RETRYING = ["java-3.9.commitAsync", "java-4.4.commitAsync", "sarama.consumer", "kafkajs.transactions"]
 
-T = TypeVar("T")
 # The kinds of failure of each client in each column, in one run.
 Failures = dict[tuple[str, str], Counter[str]]
 
 
-def in_parallel(action: Callable[[T], object], items: Iterable[T]) -> None:
+def in_parallel[T](action: Callable[[T], object], items: Iterable[T]) -> None:
     with ThreadPoolExecutor(len(COLUMNS)) as threads:
         list(threads.map(action, items))
 

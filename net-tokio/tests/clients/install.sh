@@ -1,5 +1,5 @@
 # Installs the clients and Apache Kafka in target/clients, builds the drivers, and changes to that directory.
-# `run` and `disrupt` source this file. It needs Java 17, Maven, Go, Node and Python.
+# `run` and `disrupt` source this file. It needs Java 25, Maven, Go, Node and Python.
 # shellcheck shell=bash
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "$here/../../../target/clients"
@@ -9,7 +9,7 @@ cd "$here/../../../target/clients" || exit
 [ -d jars-3.9 ] || mvn --quiet --batch-mode dependency:copy -Dartifact=org.apache.kafka:kafka-clients:3.9.1 -DoutputDirectory=jars-3.9
 javac -Xlint:all,-path -Werror -cp 'jars/*' -d classes "$here"/*.java
 [ -d python ] || python3 -m venv python
-python/bin/pip install --quiet --disable-pip-version-check confluent-kafka==2.16.1 aiokafka==0.14.0
+python/bin/pip install --quiet --disable-pip-version-check confluent-kafka==2.16.2 aiokafka==0.15.0
 go -C "$here/go" vet .
 go -C "$here/go" build -o "$PWD/go-driver" .
 [ -d node_modules/kafkajs ] || npm install --silent --prefix . kafkajs@2.2.4

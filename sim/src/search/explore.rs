@@ -146,7 +146,7 @@ fn explore_with(
             scope.spawn(|| {
                 while !stop.load(Ordering::Relaxed) && !enough.load(Ordering::Relaxed) {
                     let advance = |seed: u64| (seed < end).then(|| seed + 1);
-                    let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance)
+                    let Ok(seed) = next.try_update(Ordering::Relaxed, Ordering::Relaxed, advance)
                     else {
                         break;
                     };

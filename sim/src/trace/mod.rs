@@ -214,11 +214,11 @@ pub const fn mix(hash: u64, number: u64) -> u64 {
 #[must_use]
 pub(crate) fn hash_bytes(bytes: &[u8]) -> u64 {
     let mut hash = bytes.len() as u64;
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        hash = mix(hash, u64::from_le_bytes(word.try_into().expect("a chunk should have 8 bytes")));
+    let (words, remainder) = bytes.as_chunks();
+    for word in words {
+        hash = mix(hash, u64::from_le_bytes(*word));
     }
     let mut rest = [0; 8];
-    rest[..words.remainder().len()].copy_from_slice(words.remainder());
+    rest[..remainder.len()].copy_from_slice(remainder);
     mix(hash, u64::from_le_bytes(rest))
 }

@@ -69,9 +69,9 @@ impl WorkDir {
         let mut names = Vec::new();
         loop {
             match reader.read_event().expect("the XML is well-formed") {
-                Event::Start(element) if element.name().as_ref() == b"system-out" => {}
+                Event::Start(element) if element.name().as_ref() == "system-out" => {}
                 Event::Start(element) | Event::Empty(element) => {
-                    names.push(String::from_utf8_lossy(element.name().as_ref()).into_owned());
+                    names.push(element.name().as_ref().to_owned());
                 }
                 Event::Eof => return names.split_off(2),
                 _ => {}

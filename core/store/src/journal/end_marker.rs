@@ -62,8 +62,8 @@ impl WriteTrailer {
         let (magic, rest) = trailer.split_at_mut(TRAILER_MAGIC.len());
         magic.copy_from_slice(&TRAILER_MAGIC);
         let fields = [self.generation, self.synced, self.last, self.start, self.end];
-        for (bytes, field) in rest.chunks_exact_mut(8).zip(fields) {
-            bytes.copy_from_slice(&field.to_be_bytes());
+        for (bytes, field) in rest.as_chunks_mut().0.iter_mut().zip(fields) {
+            *bytes = field.to_be_bytes();
         }
         let (covered, crc) = trailer.split_at_mut(TRAILER_BYTES as usize - 4);
         crc.copy_from_slice(&crc32c::crc32c(covered).to_be_bytes());

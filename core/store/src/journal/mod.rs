@@ -189,15 +189,8 @@ impl Journal {
         self.persisted = last;
         self.next_turn = next_turn.max(last.saturating_add(1));
         (self.active, self.resumable) = (active.unwrap_or(self.active), resumable);
-        for file in &mut self.files {
-            *file = JournalFile {
-                generation,
-                previous: last,
-                end: self.file_bytes,
-                last,
-                needed: true,
-            };
-        }
+        let end = self.file_bytes;
+        self.files.fill(JournalFile { generation, previous: last, end, last, needed: true });
     }
 
     /// Starts writing before the checkpoint that ends recovery, because there is no space for it.

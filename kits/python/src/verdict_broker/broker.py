@@ -1,12 +1,10 @@
 """The test broker and its fault injection methods."""
 
-from __future__ import annotations
-
 import os
 import warnings
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING
+from typing import Unpack
 from urllib.parse import quote, urlencode
 
 from . import check_result, events
@@ -17,9 +15,6 @@ from .fault import Fault, UnfiredFaultWarning
 from .process import Process
 from .record import Record, from_json, to_json
 from .request_filter import RequestFilter
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class VerdictBroker(AbstractContextManager["VerdictBroker"]):

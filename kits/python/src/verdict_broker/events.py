@@ -1,11 +1,11 @@
 """Fetching and formatting broker events."""
 
 from collections.abc import Iterable
-from typing import Any, TypeAlias
+from typing import Any
 
 from .control import Control
 
-Event: TypeAlias = dict[str, Any]
+type Event = dict[str, Any]
 """A broker event: `at_us`, `event` ("request", "response", "fault", "crashed", …) and event-specific fields."""
 
 _COMMON_FIELDS = ("number", "at_us", "event", "client", "api")

@@ -21,7 +21,7 @@ class Fault:
         self.is_optional = False
         """Whether a test may end although the fault has not fired."""
 
-    def optional(self) -> "Fault":
+    def optional(self) -> Fault:
         """Allows the test to end although the fault has not fired. Returns the fault."""
         self.is_optional = True
         return self

@@ -29,7 +29,7 @@ def verdict(request: pytest.FixtureRequest, verdict_settings: dict[str, str]) ->
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Checks the faults of a test that has passed. In the fixture, a failure would count as a teardown error."""
     broker = item.stash.get(_BROKER, None)
     try:

@@ -3,9 +3,9 @@
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
-Data: TypeAlias = str | bytes | None
+type Data = str | bytes | None
 
 
 @dataclass(frozen=True)

@@ -3,27 +3,14 @@
 //! mimalloc returns it to the operating system after a second. In that time, large requests or transfers can
 //! free more than a limit has to spare. A shorter delay costs page faults, so it applies only near the limit.
 
-#![expect(unsafe_code, reason = "mimalloc has no safe Rust binding for its options")]
-
-use std::ffi::{c_int, c_long};
 use std::time::Duration;
 
-// This links the C library.
-use mimalloc as _;
-
-/// The number of `mi_option_purge_delay` in `mimalloc.h`.
-const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: u16 = 1_000;
 /// The memory that is never spare, because the buffers can take it at any moment.
 const NEEDED_BYTES: u64 = 128 << 20;
 /// The fastest growth of the memory, and (next constant) the spare memory for 1 ms of a shortened delay.
 const GROWTH_BYTES_PER_MS: u64 = 2 << 20;
 const BYTES_PER_MS: u64 = 16 << 20;
-
-unsafe extern "C" {
-    fn mi_option_set_default(option: c_int, value: c_long);
-    safe fn mi_collect(force: bool);
-}
 
 /// The purge delay for the current memory, and the time until that must be measured again.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,11 +31,8 @@ fn plan(limit: u64, resident: u64) -> Plan {
     Plan { delay_ms: delay_ms.clamp((!is_tight).into(), DEFAULT_DELAY_MS), check_in_ms: 50 }
 }
 
-/// Has no effect if `MIMALLOC_PURGE_DELAY` is set.
 fn set_delay(delay_ms: u16) {
-    // SAFETY: the function checks the option's number, and only stores an aligned word, for which other threads
-    // may read either value.
-    unsafe { mi_option_set_default(PURGE_DELAY, delay_ms.into()) }
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, delay_ms.into());
 }
 
 /// Returns the resident memory that no file backs, on Linux.
@@ -60,20 +44,9 @@ fn resident_bytes() -> Option<u64> {
     Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
 }
 
-/// With `transparent_hugepage=always`, the kernel backs each 2 MiB that the allocator touches with a huge
-/// page, which adds tens of MiB. mimalloc's feature `no_thp` only keeps it from requesting them.
-#[cfg(target_os = "linux")]
-fn disable_huge_pages() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::warn!(%error, "failed to disable transparent huge pages, which take more memory");
-    }
-}
-
-/// Disables huge pages, and keeps the delay short enough for a memory limit.
+/// Keeps the delay short enough for a memory limit.
 #[expect(clippy::disallowed_methods, reason = "the simulated server has no allocator to adjust")]
 pub(super) fn fit_to(limit: u64) {
-    #[cfg(target_os = "linux")]
-    disable_huge_pages();
     // This stays in effect if the memory cannot be measured.
     let mut delay_ms = plan(limit, limit / 2).delay_ms;
     set_delay(delay_ms);
@@ -88,7 +61,7 @@ pub(super) fn fit_to(limit: u64) {
                 }
                 if delay_ms == DEFAULT_DELAY_MS && next.delay_ms < delay_ms {
                     // What was freed before still has the long delay.
-                    mi_collect(true);
+                    mimalloc::collect(true);
                 }
                 delay_ms = next.delay_ms;
                 check_in_ms = next.check_in_ms;
@@ -104,18 +77,6 @@ pub(super) fn fit_to(limit: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    unsafe extern "C" {
-        safe fn mi_option_get(option: c_int) -> c_long;
-    }
-
-    #[test]
-    fn option_is_the_purge_delay() {
-        // No other option has this default, so a new version of mimalloc cannot renumber it unnoticed.
-        assert_eq!(mi_option_get(PURGE_DELAY), 1_000);
-        set_delay(7);
-        assert_eq!(mi_option_get(PURGE_DELAY), 7);
-    }
 
     #[test]
     fn delay_is_short_only_near_the_limit() {

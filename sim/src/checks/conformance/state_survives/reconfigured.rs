@@ -103,7 +103,7 @@ fn change_all(run: &mut Run<'_>, settings: &[Setting], all: Vec<Vec<Source<'_>>>
                 earlier.push(Change { source, value: Some(other) });
             }
             if rank <= deciding {
-                let value = Some(setting.value.as_str()).filter(|_| rank == deciding);
+                let value = (rank == deciding).then_some(setting.value.as_str());
                 last.push(Change { source, value });
             }
         }

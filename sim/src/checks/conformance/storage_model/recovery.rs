@@ -332,7 +332,7 @@ impl StoreHarness<'_> {
                 check_eq(
                     "result of compacting the damaged log",
                     self.incarnation.cleaned,
-                    Some(false).filter(|_| !is_noticed),
+                    (!is_noticed).then_some(false),
                 )?;
                 check_that(
                     "compaction of a damaged log must not be retried",

@@ -11,11 +11,12 @@ use super::{append, reject};
 use crate::api::context::RequestContext;
 use crate::api::purgatory::ReadTarget;
 use crate::api::state::ApiBroker;
-use crate::batch;
+use crate::batch::{self, BatchHeader};
 use crate::broker::AppendedBatch;
 use crate::error::ErrorCode;
 use crate::partition::{Partition, SequenceConflict};
 use crate::store::{ReadBatches, ReadOutcome, ReadRequest, StorageError};
+use crate::types::Offset;
 
 /// Reads the stored batch of a duplicate, which has been persisted.
 pub(super) fn begin(
@@ -28,9 +29,9 @@ pub(super) fn begin(
     produce.advance(index, PartStage::Comparing(duplicate));
     let part = &produce.parts[index];
     let id = part.id.expect("the partition has a duplicate");
-    let header = part.header().expect("a duplicate is valid");
-    let end = duplicate.base_offset + i64::from(header.last_offset_delta) + 1;
-    let read = match broker.store.read(id, ReadRequest::all(duplicate.base_offset, end, 1)) {
+    // The batch can be read for as long as its last record has not been deleted.
+    let last = last_offset(duplicate, part.header().expect("a duplicate is valid"));
+    let read = match broker.store.read(id, ReadRequest::all(last, last + 1, 1)) {
         ReadOutcome::Ready(found) => Ok(found),
         ReadOutcome::Error(error) => Err(error),
         ReadOutcome::Pending(read) => {
@@ -40,6 +41,10 @@ pub(super) fn begin(
         }
     };
     on_read(broker, context, produce, index, read);
+}
+
+fn last_offset(duplicate: AppendedBatch, retry: &BatchHeader) -> Offset {
+    duplicate.base_offset + i64::from(retry.last_offset_delta)
 }
 
 pub(super) fn on_read(
@@ -58,7 +63,7 @@ pub(super) fn on_read(
         return reject(broker, produce, index, result);
     };
     let first = read.map(|found| batch::batches(batch::join(&found.parts)).next().transpose());
-    let result = if duplicate.base_offset < log.log_start() {
+    let result = if last_offset(duplicate, retry.header()) < log.log_start() {
         // Only the header of a transaction's first batch outlasts a deletion.
         log.check_reused_sequence_with(retry, part.recompressed.as_deref())
     } else if let Ok(Ok(stored)) = first {

@@ -101,6 +101,22 @@ fn batch_is_not_acknowledged_as_a_late_one_that_was_deleted() {
 }
 
 #[test]
+fn batch_is_not_acknowledged_as_a_late_one_that_was_partly_deleted() {
+    let (mut node, p) = after_abort(0);
+    assert_eq!(write(&mut node, p, 1, "first"), Ok(3));
+    let send = |node: &mut TestNode, value: &[u8]| {
+        let mut batch = BatchBuilder::new(1_000_000).producer(p.0, p.1, 2).transactional();
+        (0..2).for_each(|_| batch.push(None, Some(value), &[]));
+        let request = produce(11, Some("a"), "t-0", ValidatedRecords::Batch(batch.build()));
+        produced(node.call(11, request))
+    };
+    assert_eq!(send(&mut node, b"late"), Ok(4));
+    assert_eq!(node.delete_records("t-0", 5), Ok(5));
+    assert_eq!(send(&mut node, b"late"), Ok(4));
+    assert_eq!(send(&mut node, b"new"), Err(UNKNOWN_PRODUCER_ID));
+}
+
+#[test]
 fn longer_batch_than_a_late_one_gets_an_abortable_error() {
     let (mut node, p) = after_abort(0);
     assert_eq!(write(&mut node, p, 1, "late"), Ok(3));

@@ -215,10 +215,13 @@ fn check_timestamp_lookup(
     check_eq("leader epoch from ListOffsets", actual.leader_epoch, epoch)
 }
 
+/// Fifty hours.
+const RETENTION_MS: &str = "180000000";
+
 /// Checks that DeleteRecords and retention delete exactly the expected records.
 pub(super) fn deletion_and_retention(harness: &mut BrokerHarness<'_>) -> CheckResult {
     let topic = harness.name("kept");
-    let days = ("retention.ms", "180000000");
+    let days = ("retention.ms", RETENTION_MS);
     let configs = [("cleanup.policy", "delete"), days, ("message.timestamp.type", "CreateTime")];
     create(harness, &topic, 1, &configs)?;
     let at = TopicPartitionRef::new(&topic, 0);
@@ -282,13 +285,18 @@ fn check_deletion_protection(
     harness.expect_code(5, delete_topic(at.topic), POLICY_VIOLATION)?;
     harness.expect_code(2, delete_records_request(at, end), POLICY_VIOLATION)?;
     alter(harness, "retention.ms", "1", POLICY_VIOLATION)?;
+    // A retention of -1 is the longest, and the default of `retention.bytes`.
+    alter(harness, "retention.bytes", "1", POLICY_VIOLATION)?;
+    alter(harness, "retention.ms", "-1", NONE)?;
+    alter(harness, "retention.ms", RETENTION_MS, POLICY_VIOLATION)?;
     alter(harness, "cleanup.policy", "compact", POLICY_VIOLATION)?;
     check_eq(
         "log start offset of a protected topic",
         list_offset(harness, at, -2, false)?.offset,
         0,
     )?;
-    alter(harness, "verdict.deletion.protection", "false", NONE)
+    alter(harness, "verdict.deletion.protection", "false", NONE)?;
+    alter(harness, "retention.ms", RETENTION_MS, NONE)
 }
 
 fn delete_records_request(at: TopicPartitionRef<'_>, offset: i64) -> Request {

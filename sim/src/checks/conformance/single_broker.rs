@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::batch::{self, parse_marker};
-use verdict_core::cluster::{BucketOp, ClusterInput, ClusterOutput, PeerRequestId, UnknownOutcome};
+use verdict_core::cluster::{
+    BucketOp, BucketTicket, ClusterInput, ClusterOutput, PeerRequestId, UnknownOutcome,
+};
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::damage::Damage;
 use verdict_core::in_memory::{InMemoryBucket, InMemoryFiles, NodeHost};
@@ -17,7 +19,7 @@ use verdict_core::time::Now;
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response};
 
-use super::bucket_objects::ResponseFault;
+use super::bucket_objects::{ObjectKind, ResponseFault};
 use super::harness::check_that;
 use super::journal_copy::JournalCopy;
 use super::{CheckFailure, CheckResult};
@@ -83,6 +85,9 @@ pub(super) struct SingleBroker {
     pub(super) response: Option<Response>,
     /// The reason why the broker has closed a connection instead of responding.
     pub(super) close_reason: Option<&'static str>,
+    /// The kinds of object whose PUTs wait until [`Self::release_puts`].
+    pub(super) held_kinds: &'static [ObjectKind],
+    held_puts: Vec<(BucketTicket, BucketOp)>,
     requests: u64,
 }
 
@@ -112,6 +117,8 @@ impl SingleBroker {
             is_stopped: false,
             response: None,
             close_reason: None,
+            held_kinds: &[],
+            held_puts: Vec::new(),
             requests: 0,
         }
     }
@@ -142,6 +149,18 @@ impl SingleBroker {
     pub(super) fn kill(mut self) -> CheckResult<InMemoryBucket> {
         self.pass_ms(LEASE_MS / 2)?;
         Ok(self.bucket)
+    }
+
+    pub(super) const fn has_held_puts(&self) -> bool {
+        !self.held_puts.is_empty()
+    }
+
+    pub(super) fn release_puts(&mut self) {
+        self.held_kinds = &[];
+        for (ticket, op) in std::mem::take(&mut self.held_puts) {
+            let result = Ok(self.bucket.perform(op));
+            self.input(Input::Cluster(Box::new(ClusterInput::Bucket { ticket, result })));
+        }
     }
 
     pub(super) fn damage(&self) -> impl Iterator<Item = &Damage> {
@@ -299,6 +318,12 @@ impl NodeHost for SingleBroker {
         };
         if self.write_fault == WriteFault::Stalls {
             self.faulted_writes += usize::from(matches!(op, BucketOp::Create { .. }));
+            return None;
+        }
+        if let BucketOp::Create { key, data } = &op
+            && self.held_kinds.iter().any(|it| ObjectKind::of(key, &batch::join(data)) == Some(*it))
+        {
+            self.held_puts.push((ticket, op));
             return None;
         }
         let fails =

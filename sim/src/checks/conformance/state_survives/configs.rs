@@ -11,8 +11,8 @@ pub(super) const BROKER: i64 = 4;
 pub(super) const CLIENT_METRICS: i64 = 16;
 pub(super) const GROUP: i64 = 32;
 
-const SET: i64 = 0;
-const DELETE: i64 = 1;
+pub(super) const SET: i64 = 0;
+pub(super) const DELETE: i64 = 1;
 pub(super) const APPEND: i64 = 2;
 
 /// Configs with two values each.

@@ -18,6 +18,7 @@ mod describe;
 mod elements;
 mod fetch_sessions;
 mod groups;
+mod handovers;
 mod id_limit;
 mod json;
 mod memberships;
@@ -188,7 +189,7 @@ struct Model {
 /// Compares one feature of a new broker with a detailed model.
 pub(super) fn feature_model(env: &mut Env) -> CheckResult {
     let mut run = new_run(env)?;
-    let checks: [Step; 20] = [
+    let checks: [Step; 22] = [
         memberships::check_assignment_interval,
         compaction::check,
         compaction::check,
@@ -209,6 +210,8 @@ pub(super) fn feature_model(env: &mut Env) -> CheckResult {
         recreated_topics::check,
         cluster_facts::check,
         denied_requests::check,
+        handovers::check,
+        handovers::check,
     ];
     run.pick(&checks)(&mut run).map_err(|failure| run.explain(failure))
 }
@@ -354,13 +357,29 @@ impl Run<'_> {
         self.send_on(ConnId(self.user as u64), api, version, body)
     }
 
-    /// Sends a request through the broker's decoder and encoder, and retries it as a client does.
+    fn send_once(&mut self, api: &str, version: i16, body: &Value) -> CheckResult<Value> {
+        self.exchange(ConnId(self.user as u64), api, version, body, &[])
+    }
+
+    /// Sends a request, and retries it as a client does.
     fn send_on(
         &mut self,
         conn: ConnId,
         api: &str,
         version: i16,
         body: &Value,
+    ) -> CheckResult<Value> {
+        self.exchange(conn, api, version, body, &RETRIABLE)
+    }
+
+    /// Sends a request through the broker's decoder and encoder.
+    fn exchange(
+        &mut self,
+        conn: ConnId,
+        api: &str,
+        version: i16,
+        body: &Value,
+        retried_codes: &[i64],
     ) -> CheckResult<Value> {
         let ApiRange { key, name, .. } = *api_named(api);
         self.used_apis.insert(name);
@@ -399,7 +418,7 @@ impl Run<'_> {
                 Some(attempt) => attempt.check_failed_write()?,
                 None => {}
             }
-            if !RETRIABLE.contains(&error_code(&response)) {
+            if !retried_codes.contains(&error_code(&response)) {
                 return Ok(response);
             }
             self.broker.pass_ms(30)?;

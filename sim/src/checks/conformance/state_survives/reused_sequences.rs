@@ -22,6 +22,8 @@ enum Outcome {
     Aborted,
 }
 
+const OUTCOMES: [Outcome; 2] = [Outcome::Committed, Outcome::Aborted];
+
 /// What a batch consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Content {
@@ -57,6 +59,9 @@ struct Log {
 }
 
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
+    // A checkpoint at a random time would shorten the tail that a recovery replays.
+    run.config.verdict_checkpoint_interval_ms = 60_000;
+    transitions::crash(run)?;
     let codec = run.pick(&["producer", "producer", "lz4"]);
     let mut log = Log { at: create_with(run, "reused", &[("compression.type", codec)])?, start: 0 };
     let mut writers = Vec::new();
@@ -65,15 +70,18 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         writer.init(run)?;
         writers.push(writer);
     }
+    if run.one_in(3) {
+        check_first_batch_in_the_tail(run, &mut log, &mut writers)?;
+    }
     for _ in 0..50 {
         let index = run.below(writers.len() as i64) as usize;
         let writer = &mut writers[index];
         one_of! { |sum| run.below(sum);
             weight 12 => writer.append(run, &log)?,
             weight 16 => writer.reuse_sequence(run, &log)?,
-            weight 8 => writer.end(run)?,
+            weight 8 => writer.end(run, run.pick(&OUTCOMES))?,
             weight 1 => writer.init(run)?,
-            weight 1 => log.delete_records(run)?,
+            weight 2 => log.delete_records(run)?,
             weight 2 => {
                 transitions::apply(run, &mut Vec::new())?;
                 writers.iter_mut().for_each(|writer| writer.on_recovery(&log));
@@ -81,6 +89,27 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         }
     }
     check_ids_of_copies(run)
+}
+
+/// Checks that a recovery keeps the checksum of the first batch after an abort, if it replays both.
+fn check_first_batch_in_the_tail(
+    run: &mut Run<'_>,
+    log: &mut Log,
+    writers: &mut [Writer],
+) -> CheckResult {
+    let writer = &mut writers[0];
+    writer.append(run, log)?;
+    writer.end(run, Outcome::Aborted)?;
+    writer.append(run, log)?;
+    transitions::crash(run)?;
+    let end = log.end(run, false)?;
+    log.delete_before(run, end)?;
+    let stored = writer.batches.last().expect("a batch was appended").content;
+    let other = Content { value: stored.value ^ 1, ..stored };
+    check_code("Produce with other records", &writer.send(run, log, other)?, UNKNOWN_PRODUCER_ID)?;
+    check_code("a retry of a deleted batch", &writer.send(run, log, stored)?, 0)?;
+    writers.iter_mut().for_each(|writer| writer.on_recovery(log));
+    Ok(())
 }
 
 /// Checks that two brokers that start from the same data give out different producer ids.
@@ -101,8 +130,12 @@ impl Log {
     }
 
     fn delete_records(&mut self, run: &mut Run<'_>) -> CheckResult {
-        let stable = self.end(run, true)?;
-        self.start = self.start.max(stable - run.below(4));
+        let end = self.end(run, run.one_in(2))?;
+        self.delete_before(run, end - run.below(4))
+    }
+
+    fn delete_before(&mut self, run: &mut Run<'_>, offset: i64) -> CheckResult {
+        self.start = self.start.max(offset);
         let request = json!({"timeout_ms": 5_000, "topics": {"name": self.at.topic,
             "partitions": {"partition_index": 0, "offset": self.start}}});
         run.call("DeleteRecords", 0, &request).map(drop)
@@ -122,7 +155,8 @@ impl Writer {
     fn on_recovery(&mut self, log: &Log) {
         self.is_recovered = true;
         // As in Kafka, a recovery may drop a producer whose batches have all been deleted.
-        if self.batches.last().is_some_and(|last| last.offset < log.start) {
+        let is_gone = |last: &StoredBatch| last.offset < log.start && last.outcome != Outcome::Open;
+        if self.batches.last().is_some_and(is_gone) {
             self.batches.clear();
         }
     }
@@ -163,11 +197,10 @@ impl Writer {
         Ok(())
     }
 
-    fn end(&mut self, run: &mut Run<'_>) -> CheckResult {
+    fn end(&mut self, run: &mut Run<'_>, outcome: Outcome) -> CheckResult {
         if !std::mem::take(&mut self.is_open) {
             return Ok(());
         }
-        let outcome = run.pick(&[Outcome::Committed, Outcome::Aborted]);
         let mut request = request_of(self.id, self.producer);
         request["committed"] = (outcome == Outcome::Committed).into();
         check_code("EndTxn", &run.send_at("EndTxn", run.version(0, 4), &request)?, 0)?;
@@ -207,7 +240,7 @@ impl Writer {
         check_eq("log end after a used sequence", log.end(run, false)?, end)?;
         // As in Kafka, no later sequence can begin the transaction once this one has been verified.
         if self.batches.iter().all(|batch| batch.outcome != Outcome::Open) {
-            self.end(run)?;
+            self.end(run, run.pick(&OUTCOMES))?;
         }
         Ok(())
     }
@@ -217,9 +250,19 @@ impl Writer {
             == (stored.content.sequence, stored.content.records);
         let of_kafka = if has_same_range { 0 } else { OUT_OF_ORDER_SEQUENCE_NUMBER };
         let is_deleted = stored.offset + i64::from(stored.content.records) <= log.start;
+        let is_first =
+            self.batches.iter().find(|batch| batch.outcome == Outcome::Open).map(|it| it.offset)
+                == Some(stored.offset);
         let is_suspect = match stored.outcome {
             Outcome::Aborted => return vec![UNKNOWN_PRODUCER_ID],
             Outcome::Committed => is_deleted,
+            // Only the checksum of the first batch outlasts a deletion, and a recovery may drop it.
+            Outcome::Open if is_deleted && has_same_range && content != stored.content => {
+                if is_first && self.is_recovered {
+                    return vec![UNKNOWN_PRODUCER_ID, of_kafka];
+                }
+                is_first
+            }
             Outcome::Open => content != stored.content,
         };
         if is_suspect && self.has_aborted {

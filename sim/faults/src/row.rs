@@ -110,7 +110,6 @@ described! {
         WriteRequest = "a request that writes records or changes a transaction",
         ClientResponse = "a response to a client",
         InstanceResponse = "a response to an instance of a service",
-        ServiceRequest = "a request of an instance of a service",
         LocalStep = "a step of an instance of a service",
         Assignment = "the trigger `step = \"assignment\"`",
         Observable = "any event whose effect a request could observe",

@@ -71,7 +71,7 @@ faults! {
         arguments: &[Argument::Duration],
         sites: &[Site::Request, Site::Bucket, Site::Commit],
         rate: Rate::per_operation(Label::RequestDelayed, 300).outage(),
-        attempts: &[attempt(91, Kind::Timeout, &[Site::ServiceRequest], Outage)],
+        attempts: &[attempt(91, Kind::Timeout, &[Site::ClientRequest], Outage)],
         story: "the request is delayed",
     }
     DuplicateRequest = "duplicate-request" {
@@ -103,7 +103,7 @@ faults! {
         attempts: &[
             attempt(20, Kind::Crash, &[Site::Disk], Brief),
             attempt(31, Kind::Timeout, &[Site::JournalWrite], Outage),
-            attempt(90, Kind::Timeout, &[Site::ServiceRequest], Outage),
+            attempt(90, Kind::Timeout, &[Site::ClientRequest], Outage),
         ],
         story: "the operation completes and the broker loses power",
     }

@@ -102,7 +102,7 @@ impl FaultTrigger {
             (Site::WriteRequest, Self::Request { api, .. }) => {
                 is_write_api(api.trim_start_matches(PEER))
             }
-            (Site::ClientRequest | Site::ServiceRequest, Self::Request { api, .. })
+            (Site::ClientRequest, Self::Request { api, .. })
             | (Site::ClientResponse | Site::InstanceResponse, Self::Response { api, .. }) => {
                 !api.starts_with(PEER)
             }

@@ -118,7 +118,7 @@ impl ClusterSettings {
                 timeouts.insert(us(self.timeout_ms) + sweep_us);
             }
             let delivery_us = client.get::<Producer>().map(|it| it.settings().delivery_us);
-            timeouts.extend(delivery_us.filter(|it| *it < clients.delivery_us));
+            timeouts.extend(delivery_us);
         }
         if self.has_members || self.has_services {
             timeouts.insert(us(self.session_ms));

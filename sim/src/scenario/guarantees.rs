@@ -63,7 +63,8 @@ pub(crate) enum Guarantee {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Aspect {
     Whole,
-    Order,
+    /// What needs two records with the same key.
+    Sequence,
     /// The ends in `or`.
     OtherEnds,
 }
@@ -210,7 +211,12 @@ impl Guarantee {
         let mut all = vec![(Aspect::Whole, format!("{title} had no record to compare"))];
         if delivery.is_ordered || delivery.ends_with_latest {
             let text = format!("{title} had no order to compare; give two records the same key");
-            all.push((Aspect::Order, text));
+            all.push((Aspect::Sequence, text));
+        }
+        // A count that starts again at every crash is still right for one record.
+        if matches!(self, Self::Count(_)) {
+            let text = format!("{title} had no count above one; give two records the same key");
+            all.push((Aspect::Sequence, text));
         }
         if !delivery.others.is_empty() {
             all.push((Aspect::OtherEnds, format!("`or` of {title}")));
@@ -246,7 +252,7 @@ impl Guarantee {
         let mut aspects = Vec::new();
         aspects
             .extend((arrived_max > Some(0) || has_others || has_aborted).then_some(Aspect::Whole));
-        aspects.extend((arrived_max > Some(1)).then_some(Aspect::Order));
+        aspects.extend((arrived_max > Some(1)).then_some(Aspect::Sequence));
         aspects.extend(has_others.then_some(Aspect::OtherEnds));
         aspects
     }

@@ -168,3 +168,21 @@ fn run_that_does_not_finish_is_saved() {
     assert!(output.code == 1 && output.text.contains("found/d.unfinished.html"), "{}", output.text);
     assert!(run("replay found/d.unfinished.toml", &design).text.contains("did not finish"));
 }
+
+#[test]
+fn count_that_never_exceeds_one_is_not_approved() {
+    let design = TOPICS.replace("b = 'k'", "b = 'other'")
+        + "writes = ['out']\nstate = { store = 'memory' }\n\
+           [[invariant]]\nexact_count = { from = 'in', to = 'out' }";
+    let output = run("exhaust d.toml --kinds lost", &design);
+    assert!(output.code == 1 && output.text.contains("no count above one"), "{}", output.text);
+}
+
+#[test]
+fn outage_at_a_request_breaks_two_writes_without_a_transaction() {
+    let design = "title = 't'\n\
+        client = [{ kind = 'idempotent', ops = ['send p0 as debit', 'send p1 as credit'] }]\n\
+        invariant = [{ atomic = ['debit', 'credit'] }]";
+    let output = run("exhaust d.toml --kinds timeout", design);
+    assert!(output.code == 129 && output.text.contains("atomic does not hold"), "{}", output.text);
+}

@@ -303,9 +303,7 @@ fn is_at(search: &Search, world: &World, trigger: &FaultTrigger, site: Site) -> 
             world.application().instances.contains(&sender(trigger))
         }
         Site::StandaloneOutput => is_at && !search.scenario.is_clustered(),
-        Site::InstanceResponse | Site::ServiceRequest => {
-            is_at && world.application().instances.contains(&sender(trigger))
-        }
+        Site::InstanceResponse => is_at && world.application().instances.contains(&sender(trigger)),
         _ => is_at,
     }
 }

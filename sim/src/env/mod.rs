@@ -127,6 +127,8 @@ pub(crate) struct Env {
     refused: ChunkSet<ConnId>,
     /// Whether anything can happen other than planned restarts and moves, apart from scripted faults.
     pub(crate) has_faults: bool,
+    /// Whether a scenario sets a limit on state.
+    pub(crate) has_state_limit: bool,
     /// Whether a producer has given the sequence of an abandoned batch to the next one.
     pub(crate) has_reused_sequence: bool,
     /// The checks and exemptions that the history already has.
@@ -200,6 +202,7 @@ impl Env {
             client_progress: ClientProgress::default(),
             refused: ChunkSet::new(),
             has_faults: true,
+            has_state_limit: false,
             has_reused_sequence: false,
             noted_once: Vec::new(),
             paused: ChunkMap::new(),

@@ -25,6 +25,8 @@ pub(crate) struct ObservedOp {
     name: String,
     /// The last request that the operation sent.
     pub(crate) last_request: Option<(ConnId, u32)>,
+    /// Whether the producer still waits for the response to that request.
+    is_awaited: bool,
     /// The error code of the response to that request, if the client received it.
     pub(crate) result: Option<i16>,
     /// The error codes of all responses, including those that did not reach the client.
@@ -171,6 +173,14 @@ impl Observations {
         if let Some((op, observed)) = op.and_then(|op| Some((op, self.ops.get_mut(&op)?))) {
             self.requests.insert((key.conn, key.corr), op);
             (observed.last_request, observed.result) = (Some((key.conn, key.corr)), None);
+            observed.is_awaited = true;
+        }
+    }
+
+    /// Keeps a later response from becoming the result, because the producer has crashed or given up.
+    pub(crate) fn on_call_failed(&mut self, op: Option<OpKey>) {
+        if let Some(observed) = op.and_then(|op| self.ops.get_mut(&op)) {
+            observed.is_awaited = false;
         }
     }
 
@@ -186,6 +196,7 @@ impl Observations {
 
     pub(crate) fn on_response_received(&mut self, key: RequestKey, code: impl FnOnce() -> i16) {
         if let Some(op) = self.op_of(key).filter(|op| op.last_request == Some((key.conn, key.corr)))
+            && op.is_awaited
         {
             op.result = Some(code());
         }

@@ -13,7 +13,7 @@ use super::disk::AgedEpochs;
 use super::holds::ProtocolStep;
 use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
-use crate::history::{ClientId, Event, History, PartitionNumber, TxnRequestKind};
+use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnRequestKind};
 use crate::requests::{RequestKey, TOPIC};
 
 /// The number of the first transactional id of a service, well above those of other clients.
@@ -231,6 +231,16 @@ impl Env {
     pub(crate) fn note_lost(&mut self, conn: ConnId, corr: u32) {
         self.trace.update_timeline(|timeline| timeline.mark_lost((conn, corr, false)));
         self.txn_requests.on_lost(&mut self.history, self.now_us, conn, corr);
+    }
+
+    /// Records that an attempt had no effect, if one of a scenario's limits on state has rejected it.
+    pub(crate) fn note_if_limited(&mut self, key: RequestKey, response: &Response) {
+        let is_limited = self.has_state_limit
+            && ErrorCode::from(code_of(response)) == ErrorCode::PolicyViolation;
+        if self.exempts(Exemption::StateLimit, is_limited) {
+            self.txn_requests.begun.remove(&(key.conn, key.corr));
+            self.txn_requests.on_lost(&mut self.history, self.now_us, key.conn, key.corr);
+        }
     }
 
     /// Records that the node started to handle an attempt.

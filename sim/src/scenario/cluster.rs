@@ -9,6 +9,7 @@ use super::source::{MS_MAX, ParseError, ParseResult, number, numbered};
 use crate::history::PartitionNumber;
 use crate::workloads::client::connections::ClientTimeouts;
 use crate::workloads::{Client, Member, Producer};
+use crate::world::plan::is_without_effect;
 use crate::world::plan::properties::{HELD_REQUESTS, SHARED_SYNCS};
 use crate::world::{BrokerPlan, BrokerProfile, WorldPlan, base_properties, broker_config};
 
@@ -249,6 +250,10 @@ fn checked_properties(entry: &ClusterEntry) -> ParseResult<BTreeMap<String, Stri
             .filter(|_| key.get_ref().contains('.') || key.get_ref() == "acks")
         {
             return Err(ParseError::at(key, format!("{key} is a property of a client; {hint}")));
+        }
+        if is_without_effect(key.get_ref()) {
+            let message = format!("the simulator cannot apply {key}; remove it");
+            return Err(ParseError::at(key, message));
         }
         let property = (key.get_ref().clone(), value);
         broker_config(core::slice::from_ref(&property))

@@ -614,3 +614,46 @@ fn trigger_can_name_a_share_coordinator_request() {
         [[fault]]\nat = { request = 'peer InitializeShareGroupState' }\ndo = 'delay 10'";
     assert_eq!(complaint(text), None);
 }
+
+#[test]
+fn init_fences_before_the_producer_knows_its_coordinator() {
+    let text = r#"title = "t"
+client = [
+    { kind = "v2", id = "t1", ops = ["begin", "send p0", "until 1000", "commit as late"] },
+    { kind = "v2", id = "t1", ops = ["until 200", "init as fence"] },
+]
+check = [{ results = { fence = "ok", late = "PRODUCER_FENCED" } }]"#;
+    assert_eq!(complaint(text), None);
+}
+
+#[test]
+fn crashed_producer_gets_no_response() {
+    let text = fault(r#"response = "EndTxn""#, "crash-client writer")
+        + "[[check]]\nvisible = ['kept']\nresults = { first = 'no response' }";
+    assert_eq!(complaint(&text), None);
+}
+
+#[test]
+fn limit_on_producers_rejects_a_new_one() {
+    for (client, ops) in [
+        ("kind = 'idempotent'", "'send p0 NAME', 'flush', 'crash'"),
+        ("kind = 'v2', id = 't1'", "'begin NAME', 'send p0', 'commit'"),
+    ] {
+        let others = "{ kind = 'idempotent', ops = ['send p0', 'flush'] },".repeat(3);
+        let ops = ops.replace("NAME", "as last");
+        let text = format!(
+            "title = 't'\ncluster.properties.'verdict.memory.producers.bytes' = 400\n\
+             client = [{others} {{ {client}, ops = ['until 100', {ops}] }}]\n\
+             check = [{{ results = {{ last = 'POLICY_VIOLATION' }} }}]"
+        );
+        assert_eq!(complaint(&text), None, "{client}");
+    }
+}
+
+#[test]
+fn property_that_the_simulator_cannot_apply_is_a_parse_error() {
+    for name in ["verdict.memory.bytes", "num.io.threads", "later.sim.broker.0.listeners"] {
+        let error = error(&format!("{HEAD}[cluster.properties]\n'{name}' = 1"));
+        assert_contains(&error, &format!("line 8, column 1: the simulator cannot apply {name}"));
+    }
+}

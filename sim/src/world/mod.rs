@@ -31,7 +31,6 @@ mod stuck;
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 use verdict_core::metadata::TRANSACTION_VERSION;
-use verdict_core::node::StateKind;
 use verdict_core::wire::Response;
 
 use self::broker::{Broker, BrokerMode};
@@ -166,6 +165,7 @@ impl World {
         let model_client = plan.model_client();
         let has_protections = plan.has_protections();
         let has_faults = plan.has_faults();
+        let has_state_limit = plan.has_state_limit();
         let config = broker_config(&plan.properties)?;
         let auditor = Auditor::new(0, plan.parts, plan.groups)
             .with_pipeline(plan.pipeline)
@@ -195,6 +195,7 @@ impl World {
         env.configs = configs;
         env.has_protections = has_protections;
         env.has_faults = has_faults;
+        env.has_state_limit = has_state_limit;
         let producers =
             (0..).zip(&clients).filter_map(|(id, it)| Some((id, it.get::<Producer>()?)));
         env.libraries = producers.map(|(id, producer)| (id, producer.library())).collect();
@@ -236,12 +237,7 @@ impl World {
             let overrides = of_broker(&properties, at);
             broker_config(&overrides)?;
             let own = of_broker(&plan.properties, at);
-            let mut broker = Broker::new(at, broker_config(&own)?, role);
-            if let Some((_, bytes)) =
-                own.iter().rfind(|it| it.0 == StateKind::TransactionalIds.property())
-            {
-                broker.id_bytes_max = bytes.parse().expect("the properties were validated");
-            }
+            let broker = Broker::new(at, broker_config(&own)?, role);
             brokers.push(
                 broker
                     .with_restart_group_size(plan.later_group_size)
@@ -519,6 +515,7 @@ impl World {
         env.trace.event(env.now_us, TraceEventKind::Net, [client.into(), conn.0, corr.into(), 0]);
         env.trace_line(client, || format!("< {api} code {}", crate::workloads::code_of(&response)));
         let is_stale = env.is_response_stale();
+        env.note_if_limited(key, &response);
         env.txn_requests.on_response(
             &mut env.history,
             env.now_us,

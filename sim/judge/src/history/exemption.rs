@@ -268,4 +268,8 @@ exemptions! {
                 producer has given up, and that the broker has not rejected for their sequence.",
         reason: "The broker cannot know of them, and accepts any first sequence as Apache Kafka does."
     }
+    StateLimit = "state-limit" {
+        scope: "A request gets POLICY_VIOLATION in a scenario that sets a limit on state, also after faults stop.",
+        reason: "The scenario asks for the limit, and the state outlasts the run."
+    }
 }

@@ -35,7 +35,7 @@ pub(crate) struct ClientCall<K> {
     /// response or was duplicated.
     pub(crate) maybe_applied: bool,
     /// The named operation of a scenario that made the call.
-    op: Option<OpKey>,
+    pub(crate) op: Option<OpKey>,
 }
 
 /// A client's timeouts and retry backoff, in microseconds.

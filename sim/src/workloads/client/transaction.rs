@@ -172,13 +172,15 @@ impl ProducerSession {
         &self.id.as_ref().expect("the producer is transactional").0
     }
 
+    pub(crate) const fn must_find_coordinator(&self) -> bool {
+        self.id.is_some() && !self.has_coordinator
+    }
+
     /// Returns the next request of the initialization. With `bumps`, it keeps the producer ID (KIP-360).
     pub(crate) fn init(&self, timeout_ms: i32, bumps: bool) -> TxnRequest {
         let id = self.id.as_ref().map(|(id, _)| id.as_str());
-        if let Some(id) = id
-            && !self.has_coordinator
-        {
-            let request = requests::find_coordinator(id, 1);
+        if self.must_find_coordinator() {
+            let request = requests::find_coordinator(self.transactional_id(), 1);
             return TxnRequest { call: TxnCall::Find, version: 4, request };
         }
         let known = match self.identity {

@@ -25,8 +25,8 @@ use self::ops::ClientOp;
 use super::client::connections::{ClientCall, ClientSession, ClientTimeouts};
 use super::client::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, INVALID_PRODUCER_ID_MAPPING, NONE,
-    OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi, REQUEST_TIMED_OUT, UNKNOWN_PRODUCER_ID,
-    UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, POLICY_VIOLATION, ProducerApi, REQUEST_TIMED_OUT,
+    UNKNOWN_PRODUCER_ID, UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
 };
 use super::code_of;
 use crate::env::Env;
@@ -100,6 +100,8 @@ pub(crate) struct Producer {
     open: Option<OpenTransaction>,
     /// Whether the epoch must be bumped, because an abort left the sequence numbers uncertain.
     bump: bool,
+    /// Whether an `init` has sent FindCoordinator, and must still send InitProducerId.
+    is_init_pending: bool,
     /// Whether to skip the remaining operations of a transaction that a restart interrupted.
     skip: bool,
     coordinator_epoch: Option<i32>,
@@ -181,6 +183,7 @@ impl Producer {
             accepted_parts: BTreeSet::new(),
             open: None,
             bump: false,
+            is_init_pending: false,
             skip: false,
             coordinator_epoch: None,
             last_ends: [None; 2],
@@ -379,6 +382,7 @@ impl Producer {
         call: &ClientCall<ProducerCall>,
         outcome: OpOutcome,
     ) {
+        env.observations.on_call_failed(call.op);
         match &call.kind {
             &ProducerCall::Plain { app } => {
                 env.note(self.client, Event::SendEnded { app, outcome, offset: None });
@@ -502,6 +506,12 @@ impl Workload for Producer {
             reaction = ErrorReaction::Retry;
         }
 
+        if self.liveness == LivenessCheck::Running
+            && env.exempts(Exemption::StateLimit, code == POLICY_VIOLATION && env.has_state_limit)
+        {
+            self.liveness = LivenessCheck::Passed;
+            self.ops.clear();
+        }
         if reaction != ErrorReaction::Retry {
             self.record_rejection(env, &call.kind, code);
         }
@@ -541,6 +551,7 @@ impl Workload for Producer {
         let cut = self.ops.iter().position(|op| *op == ClientOp::Begin).unwrap_or(self.ops.len());
         let keep = if self.open.is_some() || self.skip { cut } else { 0 };
         self.ops.truncate(keep);
+        self.is_init_pending &= keep > 0;
         self.script.values.clear();
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
         self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);

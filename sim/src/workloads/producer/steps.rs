@@ -129,19 +129,10 @@ impl Producer {
                 self.skip = false;
                 return OpProgress::Wait;
             }
-            ClientOp::Init => {
-                self.ops.pop_front();
-                self.writer.identity = None;
-                self.open = None;
-                self.ops.push_front(ClientOp::Flush);
-                self.init_producer(env);
-                return OpProgress::Wait;
-            }
+            ClientOp::Init => return self.begin_init(env),
             ClientOp::Save => return self.save(env),
             ClientOp::Resume => return self.resume(),
-            ClientOp::Flush => {
-                return if self.session.is_idle() { OpProgress::Next } else { OpProgress::Wait };
-            }
+            ClientOp::Flush => return self.flush(env),
             _ => {}
         }
         if self.writer.identity.is_none() || (self.bump && self.open.is_none()) {
@@ -218,6 +209,27 @@ impl Producer {
         self.asleep_until_us = until_us;
         env.wake(self.client, until_us);
         OpProgress::Wait
+    }
+
+    /// Sends the first request of an `init`, and leaves the rest to a flush in its place.
+    fn begin_init(&mut self, env: &mut Env) -> OpProgress {
+        self.ops[0] = ClientOp::Flush;
+        self.writer.identity = None;
+        self.open = None;
+        self.is_init_pending = self.writer.must_find_coordinator();
+        self.init_producer(env);
+        OpProgress::Wait
+    }
+
+    fn flush(&mut self, env: &mut Env) -> OpProgress {
+        if !self.session.is_idle() {
+            return OpProgress::Wait;
+        }
+        if core::mem::take(&mut self.is_init_pending) {
+            self.init_producer(env);
+            return OpProgress::Wait;
+        }
+        OpProgress::Next
     }
 
     /// Finds the transaction coordinator, then sends InitProducerId.

@@ -20,7 +20,7 @@ use verdict_core::clean::CleanerJobResult;
 use verdict_core::cluster::BucketQueue;
 use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
-use verdict_core::node::{Node, StateKind};
+use verdict_core::node::Node;
 use verdict_core::partition::{RecompressionJob, RecompressionResult};
 use verdict_core::time::{Now, Timestamp};
 use verdict_core::txn::OpenTransaction;
@@ -150,8 +150,6 @@ pub(crate) struct Broker {
     pub(crate) fails_next_turn: bool,
     /// Whether an EndTxn request has arrived since the last journal write.
     has_new_decision: bool,
-    /// The limit on the memory of transactional ids.
-    pub(super) id_bytes_max: u64,
 }
 
 impl Broker {
@@ -175,7 +173,6 @@ impl Broker {
             bucket_queue: BucketQueue::new(&config),
             bucket_timer_us: None,
             has_rot: false,
-            id_bytes_max: u64::MAX,
             shadow_damages: 0,
             index,
             node: None,
@@ -327,7 +324,6 @@ impl Broker {
             config.limits.step_items = items;
             config.limits.index_bytes = items.get() as u64;
         }
-        config.limits.set_state_bytes(StateKind::TransactionalIds, self.id_bytes_max);
         self.memory = SimMemory::new(&mut config);
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),

@@ -27,7 +27,6 @@ impl Broker {
         successor.restart_group_size = self.restart_group_size;
         successor.incarnation = self.incarnation;
         successor.host = self.host + 1;
-        successor.id_bytes_max = self.id_bytes_max;
         successor.inputs = self.inputs;
         successor.wall_jump_ms = self.wall_jump_ms;
         successor.highest_jump_ms = self.highest_jump_ms;

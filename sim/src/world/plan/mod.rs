@@ -227,6 +227,26 @@ pub fn broker_config(properties: &[(String, String)]) -> Result<BrokerConfig, St
     Ok(config)
 }
 
+/// Returns whether a simulated broker would accept a property and ignore it.
+pub(crate) fn is_without_effect(key: &str) -> bool {
+    // The core reads these, although the server defines them.
+    const READ_BY_CORE: [&str; 5] = [
+        "cordoned.log.dirs",
+        "verdict.bucket.journal",
+        "verdict.cluster.id",
+        "verdict.deletion.protection",
+        "verdict.retention.pause.ms",
+    ];
+    let name = restart_config::without_prefixes(key);
+    verdict_core::config::is_ignored(name)
+        && !READ_BY_CORE.contains(&name)
+        && limited_state(name).is_none()
+}
+
+fn limited_state(property: &str) -> Option<StateKind> {
+    StateKind::ALL.iter().copied().find(|kind| kind.property() == property)
+}
+
 /// Sets one property.
 pub(super) fn set_property(
     config: &mut BrokerConfig,
@@ -243,9 +263,8 @@ pub(super) fn set_property(
             config.first_producer_epoch = number()?.min(i16::MAX as u64 - 1) as i16;
         }
         replacement::REPLACED_MS => {}
-
-        _ if key == StateKind::TransactionalIds.property() => {
-            number()?;
+        _ if let Some(kind) = limited_state(key) => {
+            config.limits.set_state_bytes(kind, number()?);
         }
         HELD_REQUESTS => config.holds_txn_requests = number()? > 0,
         SHARED_SYNCS => config.shares_txn_syncs = number()? > 0,
@@ -279,6 +298,12 @@ fn draw_extra_work(
 }
 
 impl WorldPlan {
+    pub(crate) fn has_state_limit(&self) -> bool {
+        let mut names =
+            self.properties.iter().map(|(key, _)| restart_config::without_prefixes(key));
+        names.any(|name| limited_state(name).is_some())
+    }
+
     /// Generates a standard world: clients, their steps, the configuration and a random subset of
     /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]

@@ -84,6 +84,13 @@ pub(super) fn is_override(key: &str) -> bool {
     key.starts_with(OVERRIDE_PREFIX) || key.starts_with(BROKER_PREFIX)
 }
 
+/// Returns the name of a property without the prefixes that restrict it to some brokers or incarnations.
+pub(super) fn without_prefixes(key: &str) -> &str {
+    let key = key.strip_prefix(OVERRIDE_PREFIX).unwrap_or(key);
+    let of_broker = key.strip_prefix(BROKER_PREFIX).and_then(|rest| rest.split_once('.'));
+    of_broker.map_or(key, |(_, name)| name)
+}
+
 /// Returns the restart overrides with their prefix removed.
 pub(crate) fn restart_overrides(properties: &[(String, String)]) -> Vec<(String, String)> {
     let later = |(key, value): &(String, String)| {

@@ -53,5 +53,5 @@ class Control:
 def _error_message(body: str) -> str:
     try:
         return str(json.loads(body)["error"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return body

@@ -29,8 +29,13 @@ public final class VerdictExtension
 
     @Override
     public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
-        return store(context).getOrComputeIfAbsent(
-                VerdictBroker.class, key -> broker(), VerdictBroker.class);
+        // JUnit 5 and 6 have different names for the method that does this in one call.
+        VerdictBroker broker = store(context).get(VerdictBroker.class, VerdictBroker.class);
+        if (broker == null) {
+            broker = broker();
+            store(context).put(VerdictBroker.class, broker);
+        }
+        return broker;
     }
 
     @Override

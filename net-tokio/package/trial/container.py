@@ -84,13 +84,16 @@ class Image:
             self.config = json.loads(read_file(manifest["Config"]))["config"]
             for name in manifest["Layers"]:
                 subprocess.run(["tar", "-x", "-p", "-C", root], input=read_file(name), check=True)
-        self.copy_shared_libraries()
+        copy_shared_libraries(root, [root / "usr/bin/verdict"])
 
-    def copy_shared_libraries(self) -> None:
-        """Copies the shared libraries that a dynamically linked binary needs from the host."""
-        listed = subprocess.run(["ldd", self.root / "usr/bin/verdict"], check=False, capture_output=True, text=True)
-        for library in re.findall(r"(/\S+) \(0x", listed.stdout):
-            run("install", "-D", library, self.root / library.lstrip("/"))
+
+def copy_shared_libraries(root: Path, programs: Sequence[Path]) -> None:
+    """Copies the shared libraries of dynamically linked programs from the host."""
+    # An image searches only Debian's directories, whereas the host may prefer those of another compiler.
+    environment = {**os.environ, "LD_LIBRARY_PATH": f"/lib/{os.uname().machine}-linux-gnu"}
+    listed = subprocess.run(["ldd", *programs], check=False, capture_output=True, text=True, env=environment)
+    for library in set(re.findall(r"(/\S+) \(0x", listed.stdout)):
+        run("install", "-D", library, root / library.lstrip("/"))
 
 
 class Network:

@@ -8,7 +8,6 @@ and the PostgreSQL image's entrypoint by a script that does what the compose fil
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -18,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from client import metadata, read, write
-from container import Image, run, sandbox, wait_until
+from container import Image, copy_shared_libraries, run, sandbox, wait_until
 
 COMPOSE = Path(__file__).parents[3] / "deploy/compose"
 POSTGRES_DATA = "/var/lib/postgresql/data"
@@ -38,9 +37,9 @@ exec "$@"
 
 def add_programs(root: Path, programs: Sequence[Path]) -> None:
     """Copies programs and their shared libraries to the same paths below `root`."""
-    listed = subprocess.run(["ldd", *programs], check=False, capture_output=True, text=True).stdout
-    for file in {*map(str, programs), *re.findall(r"(/\S+) \(0x", listed)}:
-        run("install", "-D", file, root / file.lstrip("/"))
+    for program in programs:
+        run("install", "-D", program, root / program.relative_to("/"))
+    copy_shared_libraries(root, programs)
 
 
 def new_root(work: Path, name: str) -> Path:

@@ -4,7 +4,8 @@ use kacrab_protocol::generated as k;
 use verdict_core::batch::ValidatedRecords;
 pub(crate) use verdict_core::in_memory::requests::*;
 use verdict_core::io::ConnId;
-use verdict_core::wire::{Request, TxnOffsetCommitPartition};
+use verdict_core::types::TopicPartition;
+use verdict_core::wire::{Request, Response, TxnOffsetCommitPartition};
 
 use crate::history::PartitionNumber;
 
@@ -23,7 +24,7 @@ pub(crate) const MODEL_GROUPS: [&str; 3] = ["model-0", "model-1", "model-2"];
 type Text = kacrab_protocol::KafkaString;
 
 /// Identifies a request and its response.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RequestKey {
     /// The connection that the request was sent on.
     pub(crate) conn: ConnId,
@@ -161,6 +162,65 @@ pub(crate) fn describe_producers(part: PartitionNumber) -> Request {
         topics: vec![topic],
         ..Default::default()
     })
+}
+
+/// Returns the partitions that a request of a transaction names.
+pub(crate) fn partitions_of(request: &Request) -> Vec<TopicPartition> {
+    let mut all = Vec::new();
+    let mut add = |topic: &str, partition: i32| all.push(TopicPartition::new(topic, partition));
+    match request {
+        Request::Produce(produce) => {
+            for topic in &produce.topics {
+                topic.partitions.iter().for_each(|(at, _)| add(topic.name.as_str(), *at));
+            }
+        }
+        Request::WriteTxnMarkers(write) => {
+            for topic in write.markers.iter().flat_map(|marker| &marker.topics) {
+                topic.partition_indexes.iter().for_each(|at| add(topic.name.as_str(), *at));
+            }
+        }
+        Request::AddPartitionsToTxn(request) => {
+            for topic in &request.v3_and_below_topics {
+                topic.partitions.iter().for_each(|at| add(topic.name.as_str(), *at));
+            }
+        }
+        Request::TxnOffsetCommit(commit) => {
+            for topic in &commit.topics {
+                topic.partitions.iter().for_each(|it| add(topic.name.as_str(), it.partition));
+            }
+        }
+        _ => {}
+    }
+    all
+}
+
+/// Returns the partitions in a response to Produce or WriteTxnMarkers.
+pub(crate) fn partitions_in_response(response: &Response) -> Vec<TopicPartition> {
+    let mut all = Vec::new();
+    let mut add = |topic: &str, partition: i32| all.push(TopicPartition::new(topic, partition));
+    match response {
+        Response::Produce(produce) => {
+            for topic in &produce.responses {
+                topic.partition_responses.iter().for_each(|it| add(topic.name.as_str(), it.index));
+            }
+        }
+        Response::WriteTxnMarkers(write) => {
+            for topic in write.markers.iter().flat_map(|marker| &marker.topics) {
+                topic.partitions.iter().for_each(|it| add(topic.name.as_str(), it.partition_index));
+            }
+        }
+        _ => {}
+    }
+    all
+}
+
+/// Lists partitions. Those of the main topic have names such as `p0`.
+pub(crate) fn partition_list(partitions: &[TopicPartition]) -> String {
+    let names = partitions.iter().map(|partition| match partition.topic.as_str() {
+        TOPIC => format!("p{}", partition.partition),
+        _ => partition.to_string(),
+    });
+    Vec::from_iter(names).join(", ")
 }
 
 /// Returns whether the protocol makes a request safe to deliver after its sender has moved on.

@@ -9,8 +9,8 @@ use core::convert::Infallible;
 use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
-use crate::cluster::chain::envelope;
 use crate::cluster::chain::envelope::BucketObjectKind;
+use crate::cluster::chain::{changes, envelope, evidence};
 use crate::cluster::keys::JournalListing;
 use crate::cluster::logs::assembly::AssembledLog;
 use crate::cluster::logs::takeover::Takeover;
@@ -19,7 +19,7 @@ use crate::cluster::metadata::brokers_and_leaders::{JournalSpan, MetadataDelta};
 use crate::cluster::metadata::entry::{self, MetadataEntry};
 use crate::cluster::metadata::{scan, snapshot};
 use crate::cluster::{
-    BucketOp, BucketOutcome, Incarnation, Leadership, NodeId, PartitionLeader, keys,
+    BucketOp, BucketOutcome, Incarnation, Leadership, NodeId, PartitionLeader, SharedChange, keys,
 };
 use crate::metadata::yield_same_image;
 use crate::types::{PartitionId, TopicName};
@@ -176,6 +176,14 @@ impl MetadataObserver {
     #[must_use]
     pub fn is_seal(object: &Bytes) -> bool {
         envelope::is_seal(object)
+    }
+
+    /// Returns the changes in the journal object with this number, or `None` if it is a seal or is damaged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn journal_changes(object: &Bytes, number: u64) -> Option<Vec<SharedChange>> {
+        let (header, content) = evidence::unpack_journal(object, number).ok()?;
+        (header.kind == BucketObjectKind::Journal).then(|| changes::decode(&content).ok())?
     }
 
     /// Returns every partition with its topic name and leader.

@@ -38,6 +38,8 @@ jobs:
       - name: Add random faults to each scenario
         run: |
           for file in scenarios/*.toml; do
+            # Such a file already has its violation, or chooses its own schedules.
+            grep -Eq '^(expect *= *.violates|steps|within|explored|\[random|\[recorded)' "$file" && continue
             verdict-sim explore "$file" --seeds 1000 --save results || code=$?
           done
           exit "${code:-0}"

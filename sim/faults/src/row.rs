@@ -135,8 +135,12 @@ pub enum Argument {
     OptionalBroker,
     /// A second broker.
     Peer,
-    /// The broker to which a partition moves. Its `b` may be left out.
+    /// The broker to which a partition moves, by default the next one. Its `b` may be left out.
     Leader,
+    /// A transactional ID or a group.
+    Coordinated,
+    /// An optional time by which a copy follows its original.
+    CopyDelay,
     /// The name or the number of a client.
     Client,
     /// A client that is an instance of a service.
@@ -159,6 +163,8 @@ pub enum Argument {
     Held,
     /// The clients' topic or an internal one.
     Topic,
+    /// Like `Topic`, and by default the clients' topic.
+    OptionalTopic,
     /// A partition of that topic.
     Partition,
     /// A segment of that partition.
@@ -168,12 +174,14 @@ pub enum Argument {
 impl Argument {
     const fn form(self) -> &'static str {
         match self {
-            Self::Broker | Self::Peer | Self::Leader => "bN",
-            Self::OptionalBroker => "[bN]",
+            Self::Broker | Self::Peer => "bN",
+            Self::OptionalBroker | Self::Leader => "[bN]",
+            Self::Coordinated => "NAME",
+            Self::OptionalTopic => "[TOPIC]",
             Self::Client => "CLIENT",
             Self::Instance => "INSTANCE",
             Self::Duration | Self::Shift => "MS",
-            Self::Downtime | Self::BucketDelay => "[MS]",
+            Self::Downtime | Self::BucketDelay | Self::CopyDelay => "[MS]",
             Self::Late => "[late MS]",
             Self::Turns => "TURNS",
             Self::Places => "N",

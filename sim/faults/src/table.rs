@@ -75,12 +75,13 @@ faults! {
         story: "the request is delayed",
     }
     DuplicateRequest = "duplicate-request" {
-        effect: "The request arrives twice. A bucket applies a duplicated PUT, but reports that \
-                 the object exists.",
+        effect: "The request arrives twice. In a scenario, the copy follows at once or after `MS`. \
+                 A bucket applies a duplicated PUT, but reports that the object exists.",
         recorded_as: Some("request repeated"),
         tools: &[(Scenario, "repeated"), (Random, "request-duplicated"), (Play, "duplicate")],
         message: Some(Message::Request),
-        sites: &[Site::Put],
+        arguments: &[Argument::CopyDelay],
+        sites: &[Site::Request, Site::Put],
         rate: Rate::per_operation(Label::RequestRepeated, 200),
     }
     DelayResponse = "delay-response" {
@@ -238,11 +239,12 @@ faults! {
         rate: Rate::per_operation(Label::Shadow, 30).one_seed_in(4),
     }
     MoveLeader = "move-leader" {
-        effect: "A partition of `records`, `transactions` or `offsets` moves to this broker. The \
-                 others learn this `MS` later, or cannot reach the bucket for that time.",
+        effect: "A partition moves to this broker, or to the next one. `TOPIC` is `records` by \
+                 default, `transactions` or `offsets`. The others learn of the move `MS` later, or \
+                 cannot reach the bucket for that time.",
         recorded_as: Some("leader moves"),
         tools: &[(Scenario, "move"), (Random, "leader-change")],
-        arguments: &[Argument::Topic, Argument::Partition, Argument::Leader, Argument::Late],
+        arguments: &[Argument::OptionalTopic, Argument::Partition, Argument::Leader, Argument::Late],
         topology: Topology::Several,
         rate: Rate::per_operation(Label::LeaderMoves, 60).clustered().outage(),
     }
@@ -555,5 +557,11 @@ faults! {
         tools: &[(Scenario, "")],
         arguments: &[Argument::Held],
         story: "held request {number} arrives with the end of its connection",
+    }
+    MoveCoordinator = "move-coordinator" {
+        effect: "Like `move-leader`, for the coordinator of a transactional ID or of a group.",
+        tools: &[(Scenario, "")],
+        arguments: &[Argument::Coordinated, Argument::Leader, Argument::Late],
+        topology: Topology::Several,
     }
 }

@@ -26,6 +26,7 @@ struct PageData<'a> {
     /// Time, lane, last stable offset, end.
     offsets: Vec<(u64, usize, i64, i64)>,
     findings: Vec<ViolationData<'a>>,
+    is_unfinished: bool,
 }
 
 #[derive(Serialize)]
@@ -139,6 +140,7 @@ fn data(timeline: &Timeline) -> PageData<'_> {
         steps: steps.collect(),
         offsets,
         findings: findings.collect(),
+        is_unfinished: timeline.is_unfinished,
     }
 }
 

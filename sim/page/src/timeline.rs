@@ -29,6 +29,8 @@ pub struct Timeline {
     pub offsets: Vec<PartitionOffsets>,
     /// The violations. The page opens at the first one.
     pub findings: Vec<TimelineViolation>,
+    /// Whether the run is still in progress, so that the absence of violations says nothing.
+    pub is_unfinished: bool,
 }
 
 /// A participant in the run, shown as one column.

@@ -163,6 +163,9 @@ pub(super) enum Command {
         /// Write a timeline of the run to this HTML file. Requires a single input file.
         #[arg(long, value_name = "FILE")]
         page: Option<PathBuf>,
+        /// Write the outcome of each run into its file as checks, and then replay the file.
+        #[arg(long, conflicts_with_all = ["broker", "as_server"])]
+        write_checks: bool,
         #[command(flatten)]
         results: ResultFiles,
     },

@@ -53,11 +53,14 @@ pub(crate) fn main() -> ExitCode {
             print_history(Seed { number: seed, given: given(size, os, bucket) })
         }
         Command::Check { file } => check_history_file(&file),
-        Command::Replay { files, broker, as_server, trace, page, results } => {
+        Command::Replay { files, broker, as_server, trace, page, write_checks, results } => {
             let files: Vec<_> = files.iter().flat_map(|path| run::scenario_files(path)).collect();
             if page.is_some() && files.len() > 1 {
                 eprintln!("--page requires a single input file");
                 return ExitCode::from(2);
+            }
+            if write_checks && !files.iter().all(|path| run::write_checks(path)) {
+                return ExitCode::from(exit_codes::BROKEN);
             }
             let brokers = Brokers::of_flags(broker, as_server);
             exit_code(replay(&files, brokers, trace, page.as_deref(), &results))
@@ -98,16 +101,18 @@ pub(crate) fn main() -> ExitCode {
             play::play(scenario.as_deref(), listen, broker)
         }
         Command::Canary { save } => run_canary(save.as_deref()),
-        Command::Hash { seeds, jobs, from } => {
-            let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
-            let summary = verdict_sim::search::explore::explore(plan, |_, _| {});
-            say!("{:016x} over {} seeds from {from}", summary.hash, summary.seeds);
-            if summary.seeds == 0 {
-                say!("INCOMPLETE: no seed ran");
-            }
-            ExitCode::from(u8::from(summary.seeds == 0))
-        }
+        Command::Hash { seeds, jobs, from } => print_hash(from, seeds, jobs),
     }
+}
+
+fn print_hash(from: u64, seeds: u64, jobs: usize) -> ExitCode {
+    let plan = Exploration { from, seeds, jobs, ..Exploration::default() };
+    let summary = verdict_sim::search::explore::explore(plan, |_, _| {});
+    say!("{:016x} over {} seeds from {from}", summary.hash, summary.seeds);
+    if summary.seeds == 0 {
+        say!("INCOMPLETE: no seed ran");
+    }
+    ExitCode::from(u8::from(summary.seeds == 0))
 }
 
 fn is_verbose() -> bool {

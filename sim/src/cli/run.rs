@@ -157,6 +157,20 @@ pub(super) fn scenario_files(path: &Path) -> Vec<PathBuf> {
     if files.is_empty() { vec![path.to_owned()] } else { files }
 }
 
+/// Writes the outcome of a file into it. Returns `false` if that fails.
+pub(super) fn write_checks(path: &Path) -> bool {
+    let write = || -> Result<(), Box<dyn std::error::Error>> {
+        let text = read_file(path)?;
+        Ok(std::fs::write(path, Scenario::parse(&text)?.with_written_checks(&text)?)?)
+    };
+    let result = write();
+    match &result {
+        Ok(()) => say!("wrote the checks to {}", path.display()),
+        Err(error) => eprintln!("{}: {error}", path.display()),
+    }
+    result.is_ok()
+}
+
 pub(super) fn replay(
     files: &[PathBuf],
     brokers: Brokers,
@@ -173,7 +187,15 @@ pub(super) fn replay(
             Ok(scenario) => {
                 say!("{}: {}", path.display(), scenario.title);
                 say!("  broker: {}", broker.insert(scenario.broker()));
-                let mut run = scenario.run(make_trace(trace, page));
+                scenario.start_note().inspect(|note| say!("  {note}"));
+                let tells_story = files.len() == 1 && !scenario.is_generated();
+                let trace = make_trace(trace, page);
+                let mut run = scenario.run(if tells_story { trace.with_timeline() } else { trace });
+                if let Some(story) =
+                    run.story.as_ref().filter(|story| tells_story && !story.is_empty())
+                {
+                    say!("\n{story}\n");
+                }
                 results.add_runs(1, &run.marks);
                 results.account.add(&run.account);
                 let written =

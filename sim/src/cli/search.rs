@@ -80,6 +80,7 @@ impl SearchCommand<'_> {
         let faults = search.faults.unwrap_or(if is_random { RANDOM_FAULTS } else { 1 });
         let kinds: Vec<String> = search.kinds.iter().map(ToString::to_string).collect();
         say!("broker: {}", search.broker());
+        search.cluster_notes().iter().for_each(|note| say!("{note}"));
         say!("bounds: --faults {faults} --kinds {}", kinds.join(","));
         say!(
             "checking all oracles and {} of the file",
@@ -210,6 +211,9 @@ impl SearchCommand<'_> {
         );
         for fault in &found.faults {
             say!("  {fault}");
+        }
+        if let Some(story) = found.story() {
+            say!("\n{story}\n");
         }
         if let Some(mistake) = found.likely_mistake() {
             say!("likely mistake: {mistake}");

@@ -2,10 +2,12 @@
 
 use verdict_core::io::ConnId;
 
+use super::cluster::PeerRequest;
 use super::event_queue::ScheduledEvent;
 use super::late_requests::ConnectionEnd;
 use super::{Env, HeldRequest, HeldRoute, RequestKey};
 use crate::trace::timeline::display::api_name;
+use verdict_core::wire::Request;
 
 /// Longer than a broker waits for the end of a connection.
 const SCRIPTED_END_DELAY_US: u64 = 150_000;
@@ -17,6 +19,8 @@ pub(crate) struct HeldRequests {
     held: Vec<Option<HeldRequest>>,
     /// The connections on which held requests were released.
     released: Vec<ConnId>,
+    /// The connections whose requests arrive even after a reset, because the user has delayed or delivered one.
+    pub(crate) kept_open: Vec<ConnId>,
 }
 
 impl HeldRequests {
@@ -51,6 +55,19 @@ impl Env {
         self.held_requests.push(held);
     }
 
+    /// Delivers the copy of a request between brokers. Its sender ignores the response.
+    pub(super) fn deliver_copy(
+        &mut self,
+        peer: PeerRequest,
+        version: i16,
+        request: Box<Request>,
+        at_us: u64,
+    ) {
+        let conn = self.cluster_mut().peers.reopen(peer);
+        self.held_requests.on_release(conn);
+        self.queue.push(at_us, ScheduledEvent::RequestArrives { conn, corr: 0, version, request });
+    }
+
     /// Delivers a held request. Its sender ignores the response.
     pub(crate) fn release(
         &mut self,
@@ -60,6 +77,7 @@ impl Env {
         let held = self.held_requests.take(number);
         let HeldRequest { route, key, version, request } =
             held.ok_or("no such request was held")?;
+        self.trace.fault(self.now_us, || format!("the held {} arrives", api_name(&request)));
         if let HeldRoute::Client { client, .. } = route {
             self.trace_line(client, || format!("  the held {} arrives", api_name(&request)));
         }

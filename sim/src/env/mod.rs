@@ -6,6 +6,7 @@ mod client_network;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod disk;
+pub(crate) mod durable_records;
 pub(crate) mod event_queue;
 pub(crate) mod external_database;
 pub(crate) mod final_read;
@@ -18,6 +19,7 @@ pub(crate) mod names;
 pub(crate) mod observations;
 pub(crate) mod reads;
 pub(crate) mod register;
+mod reporting;
 mod scheduler;
 pub(crate) mod settings;
 pub(crate) mod shared_state;
@@ -50,7 +52,6 @@ use crate::faults::scripted::{ScriptedFaults, is_write_api};
 use crate::faults::{Action, Fault, FaultProfile};
 use crate::history::{ClientId, Event, Exemption, History, PartitionNumber, TxnNumber};
 use crate::requests::{RequestKey, is_safe_when_late, needs_protection};
-use crate::trace::timeline::ApiResponse;
 use crate::trace::timeline::display::api_name;
 use crate::trace::{Trace, TraceEventKind, mix};
 
@@ -86,6 +87,8 @@ pub(crate) struct Env {
     ids: IdAllocator,
     pub(crate) scripted_faults: ScriptedFaults,
     pub(crate) observations: Observations,
+    /// Set if the trace or a fault needs the records of the transactions.
+    pub(crate) durable: Option<Box<durable_records::DurableRecords>>,
     pub(crate) application: ApplicationLog,
     /// The cluster environment, or `None` for a standalone broker.
     pub(crate) cluster: Option<SimCluster>,
@@ -185,6 +188,7 @@ impl Env {
             ids: IdAllocator::default(),
             scripted_faults,
             observations: Observations::default(),
+            durable: None,
             application: ApplicationLog::default(),
             cluster,
             clocks_differ: false,
@@ -317,7 +321,9 @@ impl Env {
     pub(crate) fn was_reset(&self, conn: ConnId) -> bool {
         let was_reset =
             self.peer(conn).map_or_else(|| self.network.was_reset(conn), PeerRequest::is_late);
-        was_reset && !self.held_requests.is_released(conn)
+        was_reset
+            && !self.held_requests.is_released(conn)
+            && !self.held_requests.kept_open.contains(&conn)
     }
 
     /// Decides whether a fault fires for a client or for one of its messages.
@@ -345,7 +351,8 @@ impl Env {
         }
         let api = api_name(&request);
         self.trace_line(client, || format!("> {api} v{version}"));
-        let scripted = self.scripted_faults.request(api, client);
+        let scripted = self.scripted_faults.request(api, client, &request);
+        self.note_message_fault(scripted, client, api);
         self.observations.on_send(api, self.now_us);
         self.holds.on_step(ProtocolStep::RequestOf(client));
         if is_write_api(api) {
@@ -359,22 +366,21 @@ impl Env {
             self.hold(HeldRequest { route, key, version, request: Box::new(request) });
             return false;
         }
-        if is_fault(scripted, Fault::LoseRequest) || self.fires(client, Fault::LoseRequest) {
+        if is_fault(scripted, Fault::LoseRequest) || self.fires_for(client, Fault::LoseRequest, api)
+        {
             self.trace_line(client, || format!("  {api} is lost"));
             self.add_request_to_timeline(client, RequestKey { conn, corr }, &request, None);
             self.break_link(conn);
             return false;
         }
-        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
-        if let Some(Action { fault: Fault::DelayRequest, us, .. }) = scripted {
-            latency_us += us;
-        }
-        if self.fires(client, Fault::DelayRequest) {
-            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
-            self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
-        }
+        let mut latency_us = self.request_latency_us(client, api, scripted);
         self.note_request(client, RequestKey { conn, corr }, version, &request, false);
-        let repeated = self.maybe_duplicate(client, version, &request, latency_us);
+        let mut repeated = self.maybe_duplicate(client, version, &request, latency_us);
+        if let Some(Action { fault: Fault::DuplicateRequest, us, .. }) = scripted {
+            let copy = self.send_duplicate(client, version, &request, latency_us + us + 1);
+            self.observations.on_release(RequestKey { conn, corr }, copy);
+            repeated = true;
+        }
         // The client's own retry is the copy, and this request becomes the stale one.
         let is_abandoned =
             self.is_protected(&request, version) && self.fires(client, Fault::DuplicateRequest);
@@ -404,6 +410,18 @@ impl Env {
             self.break_link(conn);
         }
         repeated
+    }
+
+    fn request_latency_us(&mut self, client: ClientId, api: &str, scripted: Option<Action>) -> u64 {
+        let mut latency_us = self.choices.of(client).between(Label::Latency, 50, 1_000);
+        if let Some(Action { fault: Fault::DelayRequest, us, .. }) = scripted {
+            latency_us += us;
+        }
+        if self.fires(client, Fault::DelayRequest) {
+            latency_us += self.choices.of(client).between(Label::LongDelay, 500_000, 9_000_000);
+            self.trace_line(client, || format!("  {api} is delayed by {latency_us} us"));
+        }
+        latency_us
     }
 
     /// Returns whether the brokers of this world must reject the request if it is stale.
@@ -456,7 +474,7 @@ impl Env {
         version: i16,
         request: &Request,
         delay_us: u64,
-    ) {
+    ) -> RequestKey {
         let api = api_name(request);
         self.trace_line(client, || {
             format!("  {api} is duplicated, the copy arrives in {delay_us} us")
@@ -464,15 +482,21 @@ impl Env {
         let broker = self.cluster.as_ref().map_or(0, |cluster| cluster.route_now(client, request));
         let conn = self.connect(client, broker);
         self.note_request(client, RequestKey { conn, corr: 0 }, version, request, true);
-        self.add_request_to_timeline(
-            client,
-            RequestKey { conn, corr: 0 },
-            request,
-            Some(self.now_us + delay_us),
-        );
+        let (key, now_us) = (RequestKey { conn, corr: 0 }, self.now_us);
+        self.trace.update_timeline(|timeline| {
+            timeline.client_request_copy(
+                now_us,
+                client,
+                key,
+                broker,
+                request,
+                Some(now_us + delay_us),
+            );
+        });
         let request = Box::new(request.clone());
         let again = ScheduledEvent::RequestArrives { conn, corr: 0, version, request };
         self.queue.push(self.now_us + delay_us, again);
+        key
     }
 
     /// Sends a request on a new connection after a delay and ignores the response. This models a
@@ -505,6 +529,7 @@ impl Env {
         api: &'static str,
         response: Response,
     ) {
+        self.note_unawaited_response(RequestKey { conn, corr }, api, &response);
         if self.peer(conn).is_some() {
             self.with_cluster(|cluster, scheduler| {
                 cluster.peers.respond(scheduler, conn, api, &response);
@@ -520,8 +545,11 @@ impl Env {
             return;
         }
         self.application.on_response(self.now_us, client, &response);
-        let scripted = self.scripted_faults.response(api, client);
-        if is_fault(scripted, Fault::LoseResponse) || self.fires(client, Fault::LoseResponse) {
+        let scripted = self.scripted_faults.response(api, client, &response);
+        self.note_message_fault(scripted, client, api);
+        if is_fault(scripted, Fault::LoseResponse)
+            || self.fires_for(client, Fault::LoseResponse, api)
+        {
             self.trace_line(client, || format!("  {api} response is lost"));
             self.add_response_to_timeline(client, RequestKey { conn, corr }, api, &response, None);
             return self.break_link(conn);
@@ -630,65 +658,9 @@ impl Env {
             TraceEventKind::Client,
             [client.into(), mix(numbers[0], numbers[1]), numbers[2], numbers[3]],
         );
-        if self.trace.wants_lines() {
-            let text = crate::trace::timeline::display::event_text(&event);
-            self.trace.line(self.now_us, &format!("c{client}"), &text);
-        }
+        self.trace_line(client, || crate::trace::timeline::display::event_text(&event));
         self.trace.update_timeline(|timeline| timeline.event(self.now_us, client, &event));
         self.history.push(self.now_us, client, event);
-    }
-
-    fn add_request_to_timeline(
-        &mut self,
-        client: ClientId,
-        key: RequestKey,
-        request: &Request,
-        at_us: Option<u64>,
-    ) {
-        let broker = self.broker_of(key.conn);
-        let now_us = self.now_us;
-        self.trace.update_timeline(|timeline| {
-            timeline.client_request(now_us, client, key, broker, request, at_us);
-        });
-    }
-
-    fn add_response_to_timeline(
-        &mut self,
-        client: ClientId,
-        key: RequestKey,
-        api: &str,
-        response: &Response,
-        at_us: Option<u64>,
-    ) {
-        let broker = self.broker_of(key.conn);
-        self.trace.update_timeline(|timeline| {
-            timeline.client_response(
-                self.now_us,
-                broker,
-                client,
-                key,
-                ApiResponse { api, body: response },
-                at_us,
-            );
-        });
-    }
-
-    /// Adds a client event to both the trace and the HTML timeline.
-    pub(crate) fn mark(&mut self, client: ClientId, kind: StepKind, text: impl Fn() -> String) {
-        self.trace_line(client, &text);
-        self.trace.update_timeline(|timeline| timeline.client(self.now_us, client, kind, &text()));
-    }
-
-    /// Traces the crash of a client.
-    pub(crate) fn note_client_crash(&mut self, client: ClientId) {
-        self.mark(client, StepKind::Crash, || "crashes".to_owned());
-    }
-
-    /// Adds a line for a client to the trace, if trace lines are enabled.
-    pub(crate) fn trace_line(&mut self, client: ClientId, text: impl FnOnce() -> String) {
-        if self.trace.wants_lines() {
-            self.trace.line(self.now_us, &format!("c{client}"), &text());
-        }
     }
 
     /// Allocates a transaction number.

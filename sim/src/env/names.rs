@@ -62,6 +62,7 @@ impl Names {
             "record" | "records" => {
                 Some(format!("\"{}\"", self.records.get(&number.parse().ok()?)?))
             }
+            "client" if number == "0" && !self.clients.is_empty() => Some("auditor".to_owned()),
             "client" => self.clients.get(&number.parse().ok()?).cloned(),
             "partition" => self.partitions.get(&number.parse().ok()?).cloned(),
             "group" => self.groups.get(&number.parse().ok()?).cloned(),

@@ -41,6 +41,8 @@ pub(crate) struct ObservedOp {
     pub(crate) aborts: bool,
     /// Whether it saved the producer's state.
     pub(crate) has_saved: bool,
+    /// Whether it has its result, or will not get one.
+    is_finished: bool,
 }
 
 /// The moment at which a check looks at the brokers.
@@ -82,6 +84,12 @@ pub(crate) struct Observations {
     pub(crate) ops: ChunkMap<OpKey, ObservedOp>,
     pub(crate) points: Vec<ObservedPoint>,
     pub(crate) names: Names,
+    /// The transactional IDs that the file determines, in its order.
+    pub(crate) transactional_ids: std::sync::Arc<[String]>,
+    /// Whether the scenario lasts until its transactions are complete, although no check needs that.
+    pub(crate) awaits_transactions: bool,
+    /// The producers that wait for the operation of another.
+    pub(crate) waiting: ChunkSet<ClientId>,
     /// Set if the scenario needs the times at which records became visible.
     pub(crate) stable_offsets: Option<Vec<StableOffset>>,
     /// The operation that is being executed.
@@ -113,12 +121,37 @@ impl Observations {
         }
     }
 
+    pub(crate) fn observe_only(&mut self, point: CheckPoint) {
+        self.points = vec![ObservedPoint { point, at_mark: None, snapshot: None }];
+    }
+
     /// Attributes the following requests and events to this operation, if it has a name.
     pub(crate) fn enter_op(&mut self, op: OpKey) {
         if self.follows_ops {
             self.progress.insert(op.client, op.remaining);
             self.current = Some(op).filter(|op| self.ops.contains_key(op));
         }
+    }
+
+    /// Returns the named operations of a client that `is_over` has not held for before.
+    pub(crate) fn finish_ops(
+        &mut self,
+        client: ClientId,
+        is_over: impl Fn(OpKey) -> bool,
+    ) -> Vec<OpKey> {
+        let own = OpKey { client, remaining: 0 }..=OpKey { client, remaining: usize::MAX };
+        let open = self.ops.range(own).filter(|(_, op)| self.follows_ops && !op.is_finished);
+        let mut finished = Vec::from_iter(open.map(|(key, _)| *key).filter(|key| is_over(*key)));
+        finished.reverse();
+        for key in &finished {
+            self.ops.get_mut(key).expect("the key is from this map").is_finished = true;
+        }
+        finished
+    }
+
+    /// Returns whether an operation may still get its result.
+    pub(crate) fn is_pending(&self, name: &str) -> bool {
+        self.follows_ops && self.ops.values().any(|op| op.name == name && !op.is_finished)
     }
 
     /// Keeps the current operation for [`Self::resume_op`].

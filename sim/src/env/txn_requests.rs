@@ -251,6 +251,7 @@ impl Env {
         request: &Request,
     ) {
         self.note_static_join(key.conn, request);
+        self.durable.iter_mut().for_each(|durable| durable.on_request(request));
         if let Request::DescribeProducers(describe) = request
             && let Some(from) = self.peer(key.conn).map(|peer| peer.from)
         {
@@ -276,6 +277,7 @@ impl Env {
     /// Records a coordinator change: each attempt that the previous coordinator had started has
     /// either taken effect or never will. The new coordinator's wall clock may differ.
     pub(crate) fn note_leader_change(&mut self, id: PartitionId) {
+        self.report_leader(id);
         self.holds.on_step(ProtocolStep::Move);
         if self.cluster_mut().is_txn_coordinator_partition(id) {
             self.holds.on_step(ProtocolStep::CoordinatorMove);

@@ -15,6 +15,15 @@ pub(crate) const TOPICS: [(&str, MovedTopic); 3] = [
     ("offsets", MovedTopic::Offsets),
 ];
 
+/// A broker that a scenario names by what it does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BrokerRole {
+    /// The leader of a partition. That of an internal one is a coordinator.
+    Leader(MovedTopic, PartitionNumber),
+    /// The broker after the leader of the partition that the action moves.
+    NextLeader,
+}
+
 /// A fault with its arguments. Its row in the table says which of the fields it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Action {
@@ -22,6 +31,9 @@ pub(crate) struct Action {
     pub(crate) broker: Option<usize>,
     /// The other end of a cut, or the new leader.
     pub(crate) peer: usize,
+    /// If set, this replaces `broker` when the fault fires, and (next field) `peer`.
+    pub(crate) broker_role: Option<BrokerRole>,
+    pub(crate) peer_role: Option<BrokerRole>,
     pub(crate) client: ClientId,
     pub(crate) us: u64,
     pub(crate) shift_ms: i64,
@@ -39,6 +51,8 @@ impl Action {
             fault,
             broker: None,
             peer: 0,
+            broker_role: None,
+            peer_role: None,
             client: 0,
             us: if restarts { RESTART_US } else { 0 },
             shift_ms: 0,
@@ -56,7 +70,11 @@ impl Action {
                 Argument::Broker | Argument::OptionalBroker => format!("b{}", self.broker?),
                 Argument::Peer | Argument::Leader => format!("b{}", self.peer),
                 Argument::Client | Argument::Instance => client_name.to_owned(),
-                Argument::Duration | Argument::Downtime | Argument::BucketDelay => ms?.to_string(),
+                Argument::Duration
+                | Argument::Downtime
+                | Argument::BucketDelay
+                | Argument::CopyDelay => ms?.to_string(),
+                Argument::Coordinated => unreachable!("a tool writes a move as move-leader"),
                 Argument::Late => format!("late {}", ms?),
                 Argument::Shift => self.shift_ms.to_string(),
                 Argument::Held if self.number == 1 => return None,
@@ -64,13 +82,38 @@ impl Action {
                 Argument::Turns | Argument::Places | Argument::Held | Argument::Segment => {
                     self.number.to_string()
                 }
-                Argument::Topic => TOPICS[self.topic as usize].0.to_owned(),
+                Argument::Topic | Argument::OptionalTopic => {
+                    TOPICS[self.topic as usize].0.to_owned()
+                }
                 Argument::Partition => self.partition.to_string(),
             })
         };
         let mut words = vec![self.fault.name().to_owned()];
         words.extend(self.fault.row().arguments.iter().filter_map(word));
         words.join(" ")
+    }
+
+    pub(crate) const fn is_move(&self) -> bool {
+        matches!(self.fault, Fault::MoveLeader | Fault::MoveCoordinator)
+    }
+
+    /// Returns whether the outcome depends on exactly which records are durable when it takes effect.
+    pub(crate) const fn needs_exact_state(&self) -> bool {
+        self.is_move() || matches!(self.fault, Fault::CrashBroker)
+    }
+
+    /// Says what happens to the message or the operation that has triggered the action.
+    pub(crate) fn message_story(&self, subject: &str) -> String {
+        let ms = self.us / 1_000;
+        match self.fault {
+            Fault::LoseRequest => format!("{subject} is lost"),
+            Fault::LoseResponse => format!("the response to {subject} is lost"),
+            Fault::DelayRequest | Fault::Stall => format!("{subject} is delayed by {ms} ms"),
+            Fault::DelayResponse => format!("the response to {subject} is delayed by {ms} ms"),
+            Fault::HoldRequest => format!("{subject} is held, and its connection closes"),
+            Fault::DuplicateRequest => format!("{subject} is duplicated"),
+            _ => format!("{} at {subject}", self.text("")),
+        }
     }
 
     /// Returns the action as a clause of a counterexample.

@@ -3,12 +3,17 @@
 use std::collections::VecDeque;
 
 use verdict_core::marks::Mark;
+use verdict_core::txn::TxnState;
+use verdict_core::types::TopicPartition;
 use verdict_faults::Site;
 
 use super::event_log::{Anchor, EventLog, LoggedEvent, ProtocolEvent};
+use crate::env::observations::OpKey;
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::marks;
+use crate::requests::{partitions_in_response, partitions_of};
+use verdict_core::wire::{Request, Response};
 
 /// The name of the bucket operation that stands for a commit to the simulator's store, in a cluster
 /// without a bucket.
@@ -55,15 +60,46 @@ impl ServiceStep {
     }
 }
 
+/// A record of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TxnPoint {
+    State(TxnState),
+    Marker(TopicPartition),
+}
+
 /// The point at which a scripted fault fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FaultTrigger {
     Mark(Mark),
-    Request { api: String, client: Option<ClientId> },
-    Response { api: String, client: Option<ClientId> },
-    Step { step: ServiceStep, client: Option<ClientId> },
-    Disk { op: String, path: String },
-    Bucket { op: String, path: String, member: Option<usize> },
+    Request {
+        api: String,
+        client: Option<ClientId>,
+    },
+    Response {
+        api: String,
+        client: Option<ClientId>,
+    },
+    Step {
+        step: ServiceStep,
+        client: Option<ClientId>,
+    },
+    Disk {
+        op: String,
+        path: String,
+    },
+    Bucket {
+        op: String,
+        path: String,
+        member: Option<usize>,
+    },
+    /// A record has just become durable, or is about to.
+    Durable {
+        point: TxnPoint,
+        id: Option<String>,
+        is_before: bool,
+    },
+    /// A named operation has its result.
+    Op(OpKey),
     Ready,
     Time(u64),
 }
@@ -140,8 +176,16 @@ pub(crate) struct ScriptedFault {
     anchor: Option<Anchor>,
     /// The number of occurrences of that event, unless it is a mark.
     anchor_seen: u64,
+    /// If set, only the messages about this partition count.
+    partition: Option<TopicPartition>,
     /// The description of the fault in messages.
     label: String,
+    /// The action and the trigger, for a reader who has not seen the file.
+    pub(crate) description: String,
+    /// Whether it fires without an effect, so that a run shows whether it is a cause.
+    pub(crate) is_disabled: bool,
+    /// The time at which it fired, in a run with a timeline.
+    fired_us: Option<u64>,
     /// The number of counted occurrences. For a mark, the number of hits that do not count.
     seen: u64,
     progress: FaultProgress,
@@ -169,8 +213,11 @@ impl ScriptedFault {
             after: None,
             anchor: None,
             anchor_seen: 0,
-
+            partition: None,
             label,
+            description: String::new(),
+            is_disabled: false,
+            fired_us: None,
             seen: 0,
             progress,
         }
@@ -185,6 +232,10 @@ impl ScriptedFault {
 
     pub(crate) fn with_anchor(self, anchor: Option<Anchor>) -> Self {
         Self { anchor, ..self }
+    }
+
+    pub(crate) fn with_partition(self, partition: Option<TopicPartition>) -> Self {
+        Self { partition, ..self }
     }
 
     /// Returns whether the occurrences of the trigger count now.
@@ -241,21 +292,36 @@ pub struct ScriptedFaults {
     events: Option<Vec<FaultTrigger>>,
     /// Set if the events are recorded, so that some of them can be named.
     pub(crate) event_log: Option<Box<EventLog>>,
-    /// Whether the scenario has ended, so that no further fault fires.
-    is_over: bool,
+    stage: ScriptStage,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ScriptStage {
+    /// The cluster is being formed, and no event counts.
+    Suspended,
+    #[default]
+    Running,
+    /// The scenario has ended, so that no further fault fires.
+    Over,
 }
 
 impl ScriptedFaults {
     /// Creates a set of scripted faults.
     #[must_use]
     pub(crate) const fn new(faults: Vec<ScriptedFault>) -> Self {
-        Self { faults, due: VecDeque::new(), events: None, event_log: None, is_over: false }
+        Self {
+            faults,
+            due: VecDeque::new(),
+            events: None,
+            event_log: None,
+            stage: ScriptStage::Running,
+        }
     }
 
     /// Returns whether a fault is more than a clean restart or a move.
     pub(crate) fn has_unplanned(&self) -> bool {
         let is_planned = |action: Action| {
-            action.fault == Fault::Shutdown || (action.fault == Fault::MoveLeader && action.us == 0)
+            action.fault == Fault::Shutdown || (action.is_move() && action.us == 0)
         };
         !self.faults.iter().all(|fault| is_planned(fault.action))
     }
@@ -271,7 +337,17 @@ impl ScriptedFaults {
         self.faults
             .iter()
             .filter(|fault| fault.progress == FaultProgress::Waiting)
-            .map(|fault| fault.label.as_str())
+            .map(|fault| fault.description.as_str())
+    }
+
+    /// Notes the time of the faults that have fired since the last call.
+    pub(crate) fn note_time(&mut self, now_us: u64) {
+        let fired = self.faults.iter_mut().filter(|fault| fault.progress != FaultProgress::Waiting);
+        fired.for_each(|fault| _ = fault.fired_us.get_or_insert(now_us));
+    }
+
+    pub(crate) fn fired_times_us(&self) -> Vec<Option<u64>> {
+        self.faults.iter().map(|fault| fault.fired_us).collect()
     }
 
     /// Describes each fault that never fired or had no effect.
@@ -292,7 +368,10 @@ impl ScriptedFaults {
                 _ if matches!(at, FaultTrigger::Time(_)) => {
                     "never fired: the run ended earlier".into()
                 }
-                _ if count >= *nth && matches!(at, FaultTrigger::Mark(_)) && self.is_over => {
+                _ if count >= *nth
+                    && matches!(at, FaultTrigger::Mark(_))
+                    && self.stage == ScriptStage::Over =>
+                {
                     "never fired: the scenario ended earlier".into()
                 }
                 _ if count >= *nth => "never fired: another fault has the same trigger".into(),
@@ -318,7 +397,79 @@ impl ScriptedFaults {
 
     /// Keeps the remaining faults from firing on the simulator's own requests, after the checks.
     pub(crate) const fn end(&mut self) {
-        self.is_over = true;
+        self.stage = ScriptStage::Over;
+    }
+
+    pub(crate) const fn suspend(&mut self) {
+        self.stage = ScriptStage::Suspended;
+    }
+
+    /// Counts the events from now on.
+    pub(crate) fn resume(&mut self, now_us: u64) {
+        self.stage = ScriptStage::Running;
+        for fault in &mut self.faults {
+            fault.anchor_seen = 0;
+            if let FaultTrigger::Mark(mark) = fault.at {
+                fault.seen = marks::count(mark);
+            }
+        }
+        self.time(now_us);
+    }
+
+    /// Makes the world apply a fault after the current event.
+    pub(crate) fn defer(&mut self, fired: FiredFault) {
+        self.due.push_back(fired);
+    }
+
+    pub(crate) fn is_at_record(&self, fired: FiredFault) -> bool {
+        matches!(self.faults[fired.index].at, FaultTrigger::Durable { .. })
+    }
+
+    /// Returns the faults that wait for a record of a transaction.
+    fn waiting_for_records(&self) -> impl Iterator<Item = &ScriptedFault> {
+        let waiting = self.faults.iter().filter(|fault| fault.progress == FaultProgress::Waiting);
+        waiting.filter(|fault| matches!(fault.at, FaultTrigger::Durable { .. }))
+    }
+
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.waiting_for_records().next().is_some()
+    }
+
+    /// Returns the partition and the transactional ID of a marker whose next occurrence fires a fault.
+    pub(crate) fn awaited_marker(&self) -> Option<(&TopicPartition, Option<&str>)> {
+        self.waiting_for_records().find_map(|fault| match &fault.at {
+            FaultTrigger::Durable { point: TxnPoint::Marker(partition), id, .. }
+                if fault.is_counting() && fault.seen + 1 == fault.nth =>
+            {
+                Some((partition, id.as_deref()))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns the faults that a record fires. By default they act on the broker that writes it.
+    pub(crate) fn record(
+        &mut self,
+        record: &TxnPoint,
+        owner: Option<&str>,
+        before: bool,
+        broker: usize,
+    ) -> Vec<FiredFault> {
+        let earlier = self.due.len();
+        self.hit(|at| {
+            matches!(at, FaultTrigger::Durable { point, id, is_before }
+                if point == record && *is_before == before && id.as_deref().is_none_or(|id| Some(id) == owner))
+        });
+        let mut fired = Vec::from(self.due.split_off(earlier));
+        fired.iter_mut().for_each(|fired| _ = fired.action.broker.get_or_insert(broker));
+        fired
+    }
+
+    /// Notes that an operation has its result. Returns whether that has fired a fault.
+    pub(crate) fn op(&mut self, op: OpKey) -> bool {
+        let earlier = self.due.len();
+        self.hit(|at| *at == FaultTrigger::Op(op));
+        self.due.len() > earlier
     }
 
     /// Returns the next fault that the world must apply.
@@ -332,11 +483,16 @@ impl ScriptedFaults {
         let mut found = None;
         let mut indexes = Vec::new();
         for (index, fault) in self.faults.iter_mut().enumerate() {
-            if self.is_over || fault.progress != FaultProgress::Waiting || !is_due(fault) {
+            if self.stage != ScriptStage::Running
+                || fault.progress != FaultProgress::Waiting
+                || !is_due(fault)
+            {
                 continue;
             }
             let fired = FiredFault { index, action: fault.action };
-            if !fault.is_applied_at_trigger() {
+            if fault.is_disabled {
+                // Later faults still count from this one.
+            } else if !fault.is_applied_at_trigger() {
                 self.due.push_back(fired);
             } else if found.is_none() {
                 found = Some(fired);
@@ -393,6 +549,9 @@ impl ScriptedFaults {
     }
 
     fn log(&mut self, event: impl Fn() -> FaultTrigger) {
+        if self.stage == ScriptStage::Suspended {
+            return;
+        }
         if let Some(log) = &mut self.event_log {
             log.push(LoggedEvent::Trigger(event()));
         }
@@ -402,24 +561,42 @@ impl ScriptedFaults {
     }
 
     fn hit(&mut self, is_match: impl Fn(&FaultTrigger) -> bool) -> Option<FiredFault> {
+        self.hit_message(is_match, Vec::new)
+    }
+
+    fn hit_message(
+        &mut self,
+        is_match: impl Fn(&FaultTrigger) -> bool,
+        partitions: impl Fn() -> Vec<TopicPartition>,
+    ) -> Option<FiredFault> {
         self.fire(|fault| {
-            let counts = is_match(&fault.at) && fault.is_counting();
+            let counts = is_match(&fault.at)
+                && fault.is_counting()
+                && fault.partition.as_ref().is_none_or(|wanted| partitions().contains(wanted));
             fault.seen += u64::from(counts);
             counts && fault.seen == fault.nth
         })
     }
 
-    pub(crate) fn request(&mut self, api: &str, client: ClientId) -> Option<Action> {
+    pub(crate) fn request(
+        &mut self,
+        api: &str,
+        client: ClientId,
+        request: &Request,
+    ) -> Option<Action> {
         self.log(|| FaultTrigger::Request { api: api.to_owned(), client: Some(client) });
-        let fired = self.hit(|at| {
+        let is_match = |at: &FaultTrigger| {
             matches!(at, FaultTrigger::Request { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
-        });
-        fired.map(|fired| fired.action)
+        };
+        self.hit_message(is_match, || partitions_of(request)).map(|fired| fired.action)
     }
 
     /// Notes that a client's request has arrived at a broker.
     pub(crate) fn arrival(&mut self, api: &'static str, client: ClientId) {
+        if self.stage == ScriptStage::Suspended {
+            return;
+        }
         self.event_log.iter_mut().for_each(|log| log.push(LoggedEvent::Arrival { api, client }));
         for fault in &mut self.faults {
             fault.count_anchor(|event| {
@@ -429,12 +606,18 @@ impl ScriptedFaults {
         }
     }
 
-    pub(crate) fn response(&mut self, api: &str, client: ClientId) -> Option<Action> {
+    pub(crate) fn response(
+        &mut self,
+        api: &str,
+        client: ClientId,
+        response: &Response,
+    ) -> Option<Action> {
         self.log(|| FaultTrigger::Response { api: api.to_owned(), client: Some(client) });
-        let fired = self.hit(|at| {
+        let is_match = |at: &FaultTrigger| {
             matches!(at, FaultTrigger::Response { api: name, client: of }
                 if name == api && of.is_none_or(|of| of == client))
-        });
+        };
+        let fired = self.hit_message(is_match, || partitions_in_response(response));
         for fault in &mut self.faults {
             fault.count_anchor(|event| {
                 matches!(event, ProtocolEvent::Response { api: name, client: of }

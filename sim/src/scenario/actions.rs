@@ -3,11 +3,10 @@
 
 use verdict_faults::{Argument, NameError, Site, Spelled, Tool, Topology};
 
-use super::clients::ScenarioClients;
-use super::cluster::ClusterSettings;
+use super::roles::FileScope;
 use super::source::{MS_MAX, look_up, numbered, unknown};
 use crate::faults::Action;
-use crate::faults::action::{COMPACTED_SEGMENT, MovedTopic, TOPICS};
+use crate::faults::action::{BrokerRole, COMPACTED_SEGMENT, MovedTopic, TOPICS};
 use crate::faults::scripted::FaultTrigger;
 
 type Words<'a> = core::iter::Peekable<core::str::SplitWhitespace<'a>>;
@@ -27,9 +26,27 @@ fn count(word: &str) -> Result<u64, Mismatch> {
     word.parse().ok().filter(|count| *count <= MS_MAX).ok_or(Mismatch::Form)
 }
 
+/// Returns whether the next word is not this optional argument. Consumes the keyword of one that is.
+fn is_left_out(argument: Argument, words: &mut Words<'_>) -> bool {
+    match (argument, words.peek()) {
+        (Argument::OptionalBroker, word) => {
+            !word.is_some_and(|word| word.starts_with('b') || word.contains('('))
+        }
+        (Argument::OptionalTopic, word) => {
+            !word.is_some_and(|word| TOPICS.iter().any(|(name, _)| name == word))
+        }
+        (Argument::Leader, word) => word.is_none_or(|word| *word == "late"),
+        (
+            Argument::Downtime | Argument::BucketDelay | Argument::CopyDelay | Argument::Held,
+            word,
+        ) => word.is_none(),
+        (Argument::Late, _) => words.next_if_eq(&"late").is_none(),
+        _ => false,
+    }
+}
+
 pub(super) struct ActionParser<'a> {
-    pub(super) cluster: ClusterSettings,
-    pub(super) clients: &'a ScenarioClients,
+    pub(super) scope: FileScope<'a>,
     pub(super) trigger: &'a FaultTrigger,
 }
 
@@ -90,9 +107,9 @@ impl ActionParser<'_> {
         }
         let has_brokers = match row.topology {
             Topology::Any => true,
-            Topology::Standalone => !self.cluster.is_clustered(),
-            Topology::Several => self.cluster.brokers > 1,
-            Topology::InBucket => self.cluster.has_bucket,
+            Topology::Standalone => !self.scope.cluster.is_clustered(),
+            Topology::Several => self.scope.cluster.brokers > 1,
+            Topology::InBucket => self.scope.cluster.has_bucket,
         };
         require(has_brokers, format_args!("{}; see the [cluster] table", row.topology))?;
         Ok(action)
@@ -105,29 +122,44 @@ impl ActionParser<'_> {
         action: &mut Action,
     ) -> Result<(), Mismatch> {
         const NOT_ZERO: &str = "a time other than 0";
-        let is_left_out = match argument {
-            Argument::OptionalBroker => !words.peek().is_some_and(|word| word.starts_with('b')),
-            Argument::Downtime | Argument::BucketDelay | Argument::Held => words.peek().is_none(),
-            Argument::Late => words.next_if_eq(&"late").is_none(),
-            _ => false,
-        };
-        if is_left_out {
+        if is_left_out(argument, words) {
+            let role = (argument == Argument::Leader).then_some(BrokerRole::NextLeader);
+            action.peer_role = action.peer_role.or(role);
             return Ok(());
         }
         let word = words.next().ok_or(Mismatch::Form)?;
+        let role = self.scope.role(word).transpose().map_err(Mismatch::Value)?;
         match argument {
+            Argument::Broker | Argument::OptionalBroker if role.is_some() => {
+                action.broker_role = role;
+                // A single broker has every role, and can crash within the event that is the trigger.
+                action.broker = (self.scope.cluster.brokers > 1).then_some(0);
+            }
+            Argument::Leader | Argument::Peer if role.is_some() => action.peer_role = role,
+            Argument::Coordinated => {
+                (action.topic, action.partition) =
+                    self.scope.coordinated(word).map_err(Mismatch::Value)?;
+            }
+            Argument::CopyDelay => {
+                action.us = count(word)? * 1_000;
+                require(self.trigger.is_at(Site::Request), "a request trigger if it has a time")?;
+            }
             Argument::Broker | Argument::OptionalBroker => action.broker = Some(self.broker(word)?),
             Argument::Leader => {
                 action.peer = self.broker(&format!("b{}", word.trim_start_matches('b')))?;
             }
             Argument::Peer => {
                 action.peer = self.broker(word)?;
-                require(action.broker != Some(action.peer), "two different brokers")?;
+                require(
+                    action.broker_role.is_some() || action.broker != Some(action.peer),
+                    "two different brokers",
+                )?;
             }
             Argument::Client | Argument::Instance => {
-                action.client = self.clients.find(word).map_err(Mismatch::Value)?;
+                action.client = self.scope.clients.find(word).map_err(Mismatch::Value)?;
                 require(
-                    argument == Argument::Client || self.clients.may_be_instance(action.client),
+                    argument == Argument::Client
+                        || self.scope.clients.may_be_instance(action.client),
                     "an instance of a service",
                 )?;
             }
@@ -148,12 +180,14 @@ impl ActionParser<'_> {
             Argument::Turns | Argument::Places | Argument::Held | Argument::Segment => {
                 action.number = count(word)? as usize;
             }
-            Argument::Topic => {
+            Argument::Topic | Argument::OptionalTopic => {
                 action.topic = look_up("topic", word, TOPICS).map_err(Mismatch::Value)?;
             }
             Argument::Partition if action.topic == MovedTopic::Records => {
-                let name = format!("p{}", word.trim_start_matches('p'));
-                action.partition = self.cluster.partition(&name).map_err(Mismatch::Value)?;
+                let name = word
+                    .parse::<u16>()
+                    .map_or_else(|_| word.to_owned(), |number| format!("p{number}"));
+                action.partition = self.scope.partition(&name).map_err(Mismatch::Value)?;
             }
             Argument::Partition => action.partition = word.parse().map_err(|_| Mismatch::Form)?,
         }
@@ -162,7 +196,7 @@ impl ActionParser<'_> {
 
     fn broker(&self, word: &str) -> Result<usize, Mismatch> {
         count(word.strip_prefix('b').ok_or(Mismatch::Form)?)?;
-        numbered("broker", 'b', word, self.cluster.brokers)
+        numbered("broker", 'b', word, self.scope.cluster.brokers)
             .map(usize::from)
             .map_err(Mismatch::Value)
     }

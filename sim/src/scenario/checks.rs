@@ -178,12 +178,8 @@ impl CheckParser<'_> {
     /// Returns a named operation that can send a request.
     fn requesting_op(&self, name: &Text) -> ParseResult<&NamedOp> {
         let named = self.clients.find_op(name)?;
-        match named.op {
-            ClientOp::Sleep { .. } | ClientOp::Until { .. } | ClientOp::Flush | ClientOp::Die => {
-                Err(ParseError::at(name, "this operation sends no request, so it has no result"))
-            }
-            _ => Ok(named),
-        }
+        let error = || ParseError::at(name, "this operation sends no request, so it has no result");
+        named.has_result().then_some(named).ok_or_else(error)
     }
 
     /// Returns a named operation that sends records.

@@ -10,7 +10,7 @@ use super::settings::Settings;
 use super::source::{
     MS_MAX, ParseError, ParseResult, invalid_form, look_up, number, op_error, resolve,
 };
-use super::topics::Topology;
+use super::topics::{Topology, check_own_name};
 use super::{ScenarioError, background, members, services};
 use crate::env::client_library::ClientLibrary;
 use crate::env::observations::OpKey;
@@ -23,11 +23,13 @@ use crate::workloads::{
     SimpleConsumer, TwoPhaseClient, check_ops, parse_op,
 };
 
-const OP_FORMS: [&str; 25] = [
+const OP_FORMS: [&str; 27] = [
+    "wait NAME",
     "save",
     "resume",
     "begin",
     "commit",
+    "commit within MS",
     "abort",
     "commit|abort anyway",
     "send pN",
@@ -91,6 +93,12 @@ pub(super) struct NamedOp {
     pub(super) is_empty_end: bool,
 }
 
+impl NamedOp {
+    pub(super) const fn has_result(&self) -> bool {
+        !self.op.only_waits() && !matches!(self.op, ClientOp::Flush | ClientOp::Die)
+    }
+}
+
 /// The clients of a scenario.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ScenarioClients {
@@ -106,6 +114,10 @@ pub(super) struct ScenarioClients {
     producer_ids: Vec<String>,
     /// The transactional IDs of all clients, by the names that a check may use for them.
     pub(super) transactional_ids: BTreeMap<String, String>,
+    /// The same IDs, in the order of the file.
+    pub(super) ordered_ids: Vec<String>,
+    /// Whether a producer has an operation that sends WriteTxnMarkers.
+    pub(super) sends_markers: bool,
 }
 
 impl ScenarioClients {
@@ -128,13 +140,16 @@ impl ScenarioClients {
             }
         }
         for instance in services::instances(file, topology, cluster, all.next_id())? {
-            let NamedInstance { name, service, member } = instance;
+            let NamedInstance { name, service, member, ids } = instance;
+            ids.into_iter().for_each(|id| all.add_transactional_id(id));
             if all.names.insert(name, all.next_id()).is_some() {
                 return Err(ParseError::at(service, "a client has the name of an instance"));
             }
             all.clients.push(Client::new(member));
             all.listed += 1;
         }
+        all.name_by_ids(entries);
+        all.check_waits(entries)?;
         if cluster.features.has(Feature::NoReaders) || cluster.skips_idle_requests {
             return Ok(all);
         }
@@ -154,6 +169,44 @@ impl ScenarioClients {
             }
         }
         Ok(all)
+    }
+
+    fn add_transactional_id(&mut self, id: String) {
+        self.ordered_ids.extend((!self.ordered_ids.contains(&id)).then(|| id.clone()));
+        self.transactional_ids.insert(id.clone(), id);
+    }
+
+    /// Calls each client without a name by its transactional ID, with a number if that name is taken.
+    fn name_by_ids(&mut self, entries: &[ClientEntry]) {
+        for (client, entry) in (1..).zip(entries).filter(|(_, entry)| entry.name.is_none()) {
+            let Some(id) = entry.id.as_ref().filter(|id| check_own_name(id).is_ok()) else {
+                continue;
+            };
+            let mut names =
+                [id.to_string()].into_iter().chain((2..).map(|nth: u32| format!("{id}-{nth}")));
+            let name =
+                names.find(|name| !self.names.contains_key(name)).expect("the names are endless");
+            self.names.insert(name, client);
+        }
+    }
+
+    /// Rejects a `wait` for an unknown operation, or for a later one of the same client.
+    fn check_waits(&self, entries: &[ClientEntry]) -> ParseResult<()> {
+        for (client, entry) in (1..).zip(entries) {
+            for (at, text) in entry.ops.iter().enumerate() {
+                let Ok(ClientOp::Wait(name)) = parse_op(split_name(text.get_ref()).0) else {
+                    continue;
+                };
+                let awaited = self.find_op(&Text::new(text.span(), name))?.key;
+                if awaited.client == client && awaited.remaining <= entry.ops.len() - at {
+                    return Err(op_error(
+                        text,
+                        "the client would wait for its own later operation",
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn next_id(&self) -> ClientId {
@@ -190,6 +243,11 @@ impl ScenarioClients {
         let others =
             (0..).zip(workloads::KINDS).map(|(at, (name, _))| (*name, ClientKind::Background(at)));
         let kind = resolve("client kind", &entry.kind, KINDS.into_iter().chain(others))?;
+        // Without `begin`, a two-phase client generates its transactions, and has a database.
+        let has_begin = entry.ops.iter().any(|op| split_name(op.get_ref()).0.trim() == "begin");
+        let is_two_phase = kind == ClientKind::TwoPhase;
+        let kind =
+            if is_two_phase && has_begin { ClientKind::Producer(ProducerKind::V2) } else { kind };
         let settings = &mut Settings::of(entry);
         let id = self.next_id();
         check_keys(entry, kind)?;
@@ -201,7 +259,10 @@ impl ScenarioClients {
         }
         let client = match kind {
             ClientKind::Producer(kind) => {
-                let producer = self.producer(kind, entry, cluster)?;
+                let mut producer = self.producer(kind, entry, cluster)?;
+                if is_two_phase {
+                    producer.use_two_phase_commit();
+                }
                 Client::new(with_settings(producer, settings, cluster)?)
             }
             ClientKind::TwoPhase => two_phase(id, &self.clients, entry, cluster)?,
@@ -228,7 +289,7 @@ impl ScenarioClients {
             let padded = actual.as_ref().filter(|id| id.starts_with(written));
             self.transactional_ids.insert(written.clone(), padded.unwrap_or(written).clone());
         }
-        self.transactional_ids.extend(actual.map(|id| (id.clone(), id)));
+        actual.into_iter().for_each(|id| self.add_transactional_id(id));
         self.clients.push(client);
         Ok(())
     }
@@ -242,11 +303,12 @@ impl ScenarioClients {
         let client = self.next_id();
         let mut ops = Vec::new();
         let mut values = BTreeMap::new();
+        let mut limits = Vec::new();
         for text in &entry.ops {
-            let (op_text, name) = match text.get_ref().split_once(" as ") {
-                Some((op, name)) => (op, Some(name.trim())),
-                None => (text.get_ref().as_str(), None),
-            };
+            let (op_text, name) = split_name(text.get_ref());
+            let (op_text, limit_ms) =
+                split_limit(op_text).map_err(|message| op_error(text, message))?;
+            limits.extend(limit_ms.map(|ms| (ops.len(), ms)));
             let (op_text, value) =
                 split_value(op_text).map_err(|message| op_error(text, message))?;
             values.extend(value.map(|value| (entry.ops.len() - ops.len(), value)));
@@ -269,12 +331,10 @@ impl ScenarioClients {
             }
             ops.push(op);
         }
-        // A forged marker is the purpose of the `marker` operation.
-        if let Err(invalid) = check_ops(kind, &ops)
-            && invalid.reason != InvalidOpReason::ForgedMarker
-        {
-            return Err(op_error(&entry.ops[invalid.index], invalid.reason.to_string()));
-        }
+        self.sends_markers |= ops
+            .iter()
+            .any(|op| matches!(op, ClientOp::Marker { .. } | ClientOp::LateMarker { .. }));
+        check_order(kind, entry, ops.clone(), &limits)?;
         let length = usize::from(number(entry.id_length.as_ref(), 0, 1..=ID_LENGTH_MAX)?);
         let id = entry.id.as_ref().map(|id| {
             let id = id.get_ref().clone() + &"x".repeat(length.saturating_sub(id.get_ref().len()));
@@ -283,23 +343,14 @@ impl ScenarioClients {
         });
         let mut producer = Producer::new(client, kind, id, cluster.timeout_ms, ops);
         producer.choose_values(values);
+        limits
+            .into_iter()
+            .for_each(|(at, ms)| producer.limit_commit(entry.ops.len() - at, ms * 1_000));
         // Under random faults, two producers with one ID could fence each other at every operation.
         if !cluster.is_random {
             producer.limit_restarts_per_op();
         }
-        if entry.kind.get_ref() == "plain" {
-            producer.disable_idempotence();
-        }
-        if entry.pipeline.as_ref().is_some_and(|pipeline| *pipeline.get_ref()) {
-            producer.pipeline_first_batch();
-        }
-        if entry.delivery_ms.is_some() {
-            producer.give_up_after(number(entry.delivery_ms.as_ref(), 0, 1..=12_000)? * 1_000);
-        }
-        if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
-            producer = producer.with_late_arrivals();
-        }
-        Ok(producer)
+        with_keys(producer, entry)
     }
 
     fn number_of(&mut self, id: &str) -> u32 {
@@ -309,6 +360,44 @@ impl ScenarioClients {
         });
         at as u32 + 1
     }
+}
+
+/// Rejects an operation that the producer cannot execute at its position. `limits` has each `commit within`.
+fn check_order(
+    kind: ProducerKind,
+    entry: &ClientEntry,
+    mut ops: Vec<ClientOp>,
+    limits: &[(usize, u64)],
+) -> ParseResult<()> {
+    for &(at, _) in limits {
+        // The transaction stays open if the producer gives up.
+        if ops[at + 1..].iter().find(|op| !op.only_waits()) == Some(&ClientOp::Abort) {
+            ops[at] = ClientOp::Flush;
+        }
+    }
+    match check_ops(kind, &ops) {
+        // A forged marker is the purpose of the `marker` operation.
+        Err(invalid) if invalid.reason != InvalidOpReason::ForgedMarker => {
+            Err(op_error(&entry.ops[invalid.index], invalid.reason.to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn with_keys(mut producer: Producer, entry: &ClientEntry) -> ParseResult<Producer> {
+    if entry.kind.get_ref() == "plain" {
+        producer.disable_idempotence();
+    }
+    if entry.pipeline.as_ref().is_some_and(|pipeline| *pipeline.get_ref()) {
+        producer.pipeline_first_batch();
+    }
+    if entry.delivery_ms.is_some() {
+        producer.give_up_after(number(entry.delivery_ms.as_ref(), 0, 1..=12_000)? * 1_000);
+    }
+    if entry.late.as_ref().is_some_and(|late| *late.get_ref()) {
+        producer = producer.with_late_arrivals();
+    }
+    Ok(producer)
 }
 
 fn with_settings(
@@ -352,6 +441,22 @@ fn has_open_data(ops: &[ClientOp]) -> bool {
     open.any(|op| {
         matches!(op, Send { .. } | Offsets { .. } | Side { .. } | Straggler { .. } | Resume)
     })
+}
+
+fn split_name(op: &str) -> (&str, Option<&str>) {
+    op.split_once(" as ").map_or((op, None), |(op, name)| (op, Some(name.trim())))
+}
+
+/// Splits the time in milliseconds off a `commit within`.
+fn split_limit(op: &str) -> Result<(&str, Option<u64>), String> {
+    let ["commit", "within", ms] = *Vec::from_iter(op.split_whitespace()) else {
+        return Ok((op, None));
+    };
+    let ms = ms.parse().ok().filter(|ms| (1..=MS_MAX).contains(ms));
+    Ok((
+        "commit",
+        Some(ms.ok_or_else(|| format!("the time must be from 1 to {MS_MAX} milliseconds"))?),
+    ))
 }
 
 /// Splits the chosen key off a `send`, the offset off an `offsets`, or `anyway` off an ending.
@@ -545,7 +650,7 @@ fn two_phase(
                 let expected = "an optional \"until MS\", and then \"commit\" and \"abort\"";
                 return Err(op_error(
                     text,
-                    format!("the operations of this client are {expected}"),
+                    format!("without \"begin\", the operations of this client are {expected}"),
                 ));
             }
         }

@@ -30,6 +30,9 @@ pub(super) struct ClusterSettings {
     pub(super) features: Features,
     /// The initial level of `transaction.version`.
     pub(super) txn_level: i16,
+    /// The number of partitions of `__transaction_state`, and (next field) of `__consumer_offsets`.
+    pub(super) txn_partitions: i32,
+    pub(super) offsets_partitions: i32,
     /// Whether the file has a `[random]` table.
     pub(super) is_random: bool,
     pub(super) timeout_ms: i32,
@@ -54,6 +57,7 @@ impl ClusterSettings {
         let owned = file.clients.iter().filter_map(|client| client.settings.get("own_partition"));
         let owned = owned.filter_map(|value| PartitionNumber::try_from(value.as_integer()?).ok());
         let properties: Vec<_> = checked_properties(entry)?.into_iter().collect();
+        let config = broker_config(&[base_properties(), properties].concat()).unwrap_or_default();
         let timeout_ms = number(entry.timeout_ms.as_ref(), 3_000, 1..=i32::MAX)?;
         let of_services =
             file.services.iter().filter_map(|service| service.transaction_timeout_ms.as_ref());
@@ -70,7 +74,9 @@ impl ClusterSettings {
             shared_partitions: owned.fold(partitions, Ord::min).max(1),
             outputs: number(entry.outputs.as_ref(), 1, 1..=PARTITIONS_MAX)?,
             features: Features::parse(&entry.features)?,
-            txn_level: broker_config(&properties).unwrap_or_default().transaction_version,
+            txn_level: config.transaction_version,
+            txn_partitions: config.transaction_state_log_num_partitions,
+            offsets_partitions: config.offsets_topic_num_partitions,
             is_random: file.random.is_some(),
             groups: number(entry.groups.as_ref(), 1, 0..=GROUPS_MAX)?,
             brokers: number(entry.brokers.as_ref(), 1, 1..=BROKERS_MAX)?,
@@ -168,7 +174,7 @@ impl ClusterSettings {
             .extend(needed.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
         if let Some(profile) = entry.broker {
             properties.extend(profile.properties(self.has_bucket));
-        } else if entry.low_latency.unwrap_or(self.has_services) {
+        } else if entry.low_latency == Some(true) {
             properties.extend(low_latency_properties());
         }
         if entry.first_epoch.is_some() {

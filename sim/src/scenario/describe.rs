@@ -42,6 +42,7 @@ pub(crate) fn describe(plan: &WorldPlan, driver: DriverFeatures) -> Table {
         .list("legacy_brokers", brokers.legacy.iter().map(|&broker| broker as i64))
         .flag("discover_leaders", brokers.discovers_leaders && !brokers.bucket)
         .flag("bucket", brokers.bucket)
+        .with_if(brokers.count > 1, "start", "forming")
         .with("low_latency", config.shares_txn_syncs)
         .list("features", FEATURES.iter().filter(|row| features.contains(&row.1)).map(|row| row.0));
     let clients = (1..).zip(&plan.clients).filter_map(|(number, client)| {

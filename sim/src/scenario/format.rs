@@ -108,6 +108,7 @@ pub(super) struct ClusterEntry {
     pub(super) first_epoch: Option<Spanned<i16>>,
     /// The number of brokers. More than one form a cluster.
     pub(super) brokers: Option<Spanned<u16>>,
+    pub(super) start: Option<Spanned<ClusterStart>>,
     /// The brokers that do not support WriteTxnMarkers v2.
     #[serde(alias = "of_old")]
     pub(super) legacy_brokers: Vec<Spanned<u16>>,
@@ -125,6 +126,16 @@ pub(super) struct ClusterEntry {
     pub(super) later_group_size: Option<Spanned<i32>>,
     /// The optional parts of a generated world.
     pub(super) features: Vec<Text>,
+}
+
+/// The state of a cluster when the clients start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ClusterStart {
+    /// All brokers have joined, and each has known roles.
+    Formed,
+    /// The clients start as soon as their topic exists.
+    Forming,
 }
 
 /// The `[random]` table.
@@ -247,6 +258,15 @@ pub(super) enum NumberOrName {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct TriggerEntry {
+    pub(super) state: Option<Text>,
+    pub(super) marker: Option<Text>,
+    /// Whether the state or the marker is already durable.
+    pub(super) durable: Option<Spanned<bool>>,
+    /// The transactional ID of the state or the marker.
+    pub(super) id: Option<Text>,
+    pub(super) op: Option<Text>,
+    /// The partition that a request or a response must name.
+    pub(super) partition: Option<Text>,
     pub(super) mark: Option<Text>,
     pub(super) request: Option<Text>,
     pub(super) response: Option<Text>,

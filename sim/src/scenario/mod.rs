@@ -12,6 +12,7 @@ mod checks;
 mod client_properties;
 mod clients;
 mod cluster;
+mod defaults;
 pub(crate) mod describe;
 mod faults;
 mod features;
@@ -23,6 +24,7 @@ mod outcome;
 pub mod play;
 pub(crate) mod random;
 pub mod recorded_run;
+mod roles;
 pub(crate) mod runs;
 #[cfg(test)]
 mod service_tests;
@@ -34,6 +36,7 @@ pub(crate) mod step;
 mod tests;
 pub(crate) mod text;
 mod topics;
+mod written_checks;
 
 use std::path::Path;
 
@@ -43,7 +46,7 @@ use self::checks::Check;
 use self::clients::ScenarioClients;
 use self::cluster::ClusterSettings;
 pub use self::format::RecordedFailure;
-use self::format::{ScenarioFile, Text};
+use self::format::{ClusterStart, ScenarioFile, Text};
 use self::outcome::ScenarioOutcome;
 use self::runs::Runs;
 use self::source::{ParseError, ParseResult};
@@ -140,12 +143,14 @@ pub struct Scenario {
     pub recorded: Option<RecordedRun>,
     file: ScenarioFile,
     plan: WorldPlan,
+    start: ClusterStart,
     driver_features: DriverFeatures,
     /// The oracle that must have something to check.
     oracle: Option<u8>,
     runs: Runs,
     scripted_faults: Vec<ScriptedFault>,
     checks: Vec<Check>,
+    named_ops: std::collections::BTreeMap<String, clients::NamedOp>,
     invariants: Vec<invariants::Invariant>,
     guarantees: Vec<guarantees::Guarantee>,
     /// The producers that write the `records` of the topics.
@@ -177,7 +182,7 @@ impl Scenario {
     /// Fails if the text is not a valid scenario, or is a saved seed or a recorded run.
     pub fn parse_with(text: &str, profile: BrokerProfile) -> Result<Self, ScenarioError> {
         let original = Self::parse(text)?;
-        if original.is_explored() || original.recorded.is_some() {
+        if original.is_generated() {
             let message = "a saved seed or a recorded run generates its own brokers";
             return Err(ScenarioError::File(message.to_owned()));
         }
@@ -198,10 +203,10 @@ impl Scenario {
         Ok(Self { needs_situation, ..scenario })
     }
 
-    /// Returns `server`, `kafka`, or the parts of the server's behaviour that the brokers lack.
+    /// Returns `server`, `kafka`, or the differences from `kafka`.
     #[must_use]
     pub fn broker(&self) -> String {
-        if self.file.explored || self.recorded.is_some() {
+        if self.is_generated() {
             return "generated".to_owned();
         }
         self.plan.describe_brokers(self.driver_features.pipelines_requests)
@@ -219,34 +224,23 @@ impl Scenario {
         clients.added = instances.take(1_000).count() as ClientId;
         let invariants = invariants::parse(&file.invariants, &clients)?;
         let guarantees = guarantees::parse(&file, &topology, &clients)?;
-        let scripted_faults = faults::parse(&file.faults, cluster, &clients, text)?;
+        let scope = roles::FileScope { cluster, clients: &clients, topology: &topology };
+        let scripted_faults = faults::parse(&file.faults, scope, text)?;
+        let start = defaults::apply(&mut file, cluster, &clients, &scripted_faults);
         let checks = checks::parse(&file.checks, cluster, &clients, text)?;
-        let mut points: Vec<_> = checks.iter().map(|check| check.point).collect();
-        if cluster.is_searched || !file.invariants.is_empty() {
-            points.push(CheckPoint::End);
-        }
         let counts = file.counts.iter().map(|(name, count)| Ok((source::mark(name)?, *count)));
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
         let step = |text: &Text| {
             text.get_ref().parse::<Step>().map_err(|error| ParseError::at(text, error.to_string()))
         };
         let steps = file.steps.as_ref().map(|steps| steps.get_ref().iter().map(step).collect());
-        let ops = clients.ops.iter().map(|(name, op)| (op.key, name.clone()));
-        let mut observations = Observations::new(ops, &points);
-        observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
-        observations.idle.is_skipped = cluster.skips_idle_requests;
+        let mut observations = observations_of(&file, cluster, &clients, &checks, &scripted_faults);
         if cluster.is_searched && guarantees.iter().any(guarantees::Guarantee::has_deadline) {
             observations.stable_offsets = Some(Vec::new());
         }
         observations.names = topology.names;
         observations.names.clients =
             clients.names.iter().map(|(name, id)| (*id, name.clone())).collect();
-        // A service never finishes, so it is still there for a fault at a later time.
-        for fault in scripted_faults.iter().filter(|_| !file.services.is_empty()) {
-            if let FaultTrigger::Time(at_us) = fault.at {
-                observations.scripts_end_us = observations.scripts_end_us.max(at_us + 1);
-            }
-        }
         let mut plan = cluster.plan(&file.cluster, clients.clients)?;
         plan.read_replacement_property().map_err(|message| ParseError::at(&file.title, message))?;
         file.random.as_ref().map(|entry| random::apply(entry, &mut plan)).transpose()?;
@@ -267,12 +261,14 @@ impl Scenario {
             oracle: file.oracle.as_ref().map(|name| oracle(name, name.get_ref())).transpose()?,
             runs: Runs::parse(&file)?,
             plan,
+            start,
             invariants,
             guarantees,
             sources: topology.sources,
             durations_us,
             scripted_faults,
             checks,
+            named_ops: clients.ops,
             steps: steps.transpose()?,
             needs_situation: true,
             file,
@@ -464,6 +460,12 @@ impl Scenario {
         self.file.found.as_ref()
     }
 
+    /// Returns whether the file is a saved seed or a recorded run.
+    #[must_use]
+    pub const fn is_generated(&self) -> bool {
+        self.file.explored || self.recorded.is_some()
+    }
+
     /// Returns whether the whole world is generated from `seed`.
     #[must_use]
     pub const fn is_explored(&self) -> bool {
@@ -597,6 +599,39 @@ impl Scenario {
                 .to_owned()
         })
     }
+}
+
+/// Returns what the runs of a file must record, and how long they last.
+fn observations_of(
+    file: &ScenarioFile,
+    cluster: ClusterSettings,
+    clients: &ScenarioClients,
+    checks: &[Check],
+    faults: &[ScriptedFault],
+) -> Observations {
+    let mut points: Vec<_> = checks.iter().map(|check| check.point).collect();
+    if cluster.is_searched || !file.invariants.is_empty() {
+        points.push(CheckPoint::End);
+    }
+    let ops = clients.ops.iter().map(|(name, op)| (op.key, name.clone()));
+    let mut observations = Observations::new(ops, &points);
+    observations.scripts_end_us = members::scripts_end_us(&file.clients, cluster);
+    observations.idle.is_skipped = cluster.skips_idle_requests;
+    observations.transactional_ids = clients.ordered_ids.as_slice().into();
+    // Marks, seeds and steps describe the run as it is, including the simulator's own final writes.
+    observations.awaits_transactions = file.marks.is_empty()
+        && file.counts.is_empty()
+        && file.random.is_none()
+        && file.steps.is_none()
+        && file.seed.is_none()
+        && file.expect.as_ref().is_none_or(|expect| expect.get_ref() == "pass");
+    // A service never finishes, so it is still there for a fault at a later time.
+    for fault in faults.iter().filter(|_| !file.services.is_empty()) {
+        if let FaultTrigger::Time(at_us) = fault.at {
+            observations.scripts_end_us = observations.scripts_end_us.max(at_us + 1);
+        }
+    }
+    observations
 }
 
 /// Returns the text of a scenario whose brokers have this profile.

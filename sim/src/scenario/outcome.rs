@@ -328,7 +328,7 @@ impl<'w> ScenarioOutcome<'w> {
         }
     }
 
-    fn op(&self, key: OpKey) -> &ObservedOp {
+    pub(super) fn op(&self, key: OpKey) -> &ObservedOp {
         self.observations.ops.get(&key).expect("every named operation is observed")
     }
 
@@ -339,6 +339,14 @@ impl<'w> ScenarioOutcome<'w> {
             return Err(format!("the producer did not send the records of {name}"));
         }
         Ok(apps.iter().filter_map(|app| self.records.get(app)))
+    }
+
+    /// Returns the final visibility of an operation's records, if it has sent some and they all have the same.
+    pub(super) fn visibility_of(&self, op: OpKey, at: &Snapshot) -> Option<Visibility> {
+        let mut all =
+            self.sent_by(op, "").ok()?.map(|record| self.final_visibility(record, at).ok());
+        let first = all.next()??;
+        all.all(|other| other == Some(first)).then_some(first)
     }
 
     fn final_visibility(&self, record: &SentRecord, at: &Snapshot) -> Result<Visibility, String> {
@@ -391,7 +399,7 @@ fn visibility_at(record: &SentRecord, partition: &PartitionSnapshot) -> Visibili
     }
 }
 
-fn result_of(op: &ObservedOp, is_commit: bool) -> String {
+pub(super) fn result_of(op: &ObservedOp, is_commit: bool) -> String {
     match (op.last_request, op.result) {
         (None, _) => NOT_SENT.to_owned(),
         (_, None) => NO_RESPONSE.to_owned(),

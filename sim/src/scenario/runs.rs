@@ -1,7 +1,7 @@
 //! Runs a scenario that lists its clients: once, or as a bounded search with other latencies, random
 //! faults and neighbouring triggers.
 
-use super::format::ScenarioFile;
+use super::format::{ClusterStart, ScenarioFile};
 use super::random::fault_named;
 use super::source::{ParseError, ParseResult, number};
 use super::{CHECKS_ORACLE, Scenario};
@@ -17,6 +17,9 @@ use crate::world::run::{RunFailure, RunResult, drive_world};
 
 /// The largest number of runs of one file.
 const RUNS_MAX: u32 = 100_000;
+
+/// The largest number of faults for which a run is repeated without each.
+pub(super) const EXPLAINED_FAULTS_MAX: usize = 16;
 
 /// The runs of a scenario. Each seed is run with each variant.
 #[derive(Clone, Debug)]
@@ -55,6 +58,8 @@ impl Runs {
 pub(crate) struct RunId {
     seed: Option<u64>,
     variant: u64,
+    /// The index of a fault that has no effect in this run.
+    without: Option<usize>,
 }
 
 /// A run of a scenario that has ended.
@@ -65,6 +70,7 @@ pub(crate) struct FinishedRun {
     pub(crate) has_all_faults: bool,
     /// The random faults of the file that did not fire.
     pub(crate) idle_faults: Vec<&'static str>,
+    fault_times_us: Vec<Option<u64>>,
 }
 
 impl FinishedRun {
@@ -86,7 +92,7 @@ impl Scenario {
     }
 
     pub(crate) fn world_with_seed(&self, seed: Option<u64>, trace: Trace) -> Result<World, String> {
-        self.world_of(RunId { seed, variant: 0 }, trace)
+        self.world_of(RunId { seed, ..RunId::default() }, trace)
     }
 
     fn world_of(&self, id: RunId, trace: Trace) -> Result<World, String> {
@@ -97,14 +103,17 @@ impl Scenario {
             fault.nth += variant % window;
             variant /= window;
         }
+        id.without.inspect(|index| faults[*index].is_disabled = true);
         let world = World::new(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
         let world = world.with_driver_features(self.driver_features);
-        Ok(world.with_observations(self.observations.clone()))
+        let world = world.with_observations(self.observations.clone());
+        let is_formed = self.start == ClusterStart::Formed && self.plan.brokers.count > 1;
+        Ok(if is_formed { world.with_formed_cluster() } else { world })
     }
 
     /// Runs the world of the first run to its end with `drive`, and evaluates the checks.
     pub(crate) fn run_with(&self, trace: Trace, drive: impl FnOnce(&mut World)) -> RunResult {
-        self.run_one(RunId { seed: self.file.seed, variant: 0 }, trace, drive).result
+        self.run_one(self.first_run(), trace, drive).result
     }
 
     /// Repeats a run until its workload ends, and returns its events.
@@ -117,13 +126,13 @@ impl Scenario {
 
     /// Returns the events of the first run.
     pub(crate) fn first_log(&self) -> EventLog {
-        self.log_of(RunId { seed: self.file.seed, variant: 0 })
+        self.log_of(self.first_run())
     }
 
     /// Returns the names of the clients, including those that the first run adds.
     pub(crate) fn names_after_first_run(&self) -> Names {
         let mut names = self.names().clone();
-        let make = || self.world_of(RunId { seed: self.file.seed, variant: 0 }, Trace::quiet());
+        let make = || self.world_of(self.first_run(), Trace::quiet());
         drive_world(make, |world| {
             world.run();
             names.clone_from(&world.observations().names);
@@ -140,11 +149,13 @@ impl Scenario {
         let mut failed = Vec::new();
         let mut unfinished = None;
         let mut idle_faults = Vec::new();
+        let mut fault_times_us = Vec::new();
         let mut names = self.names().clone();
         let mut result = drive_world(
             || self.world_of(id, trace),
             |world| {
                 drive(world);
+                fault_times_us = world.scripted_faults().fired_times_us();
                 failed = self.evaluate(world).failed;
                 names.clone_from(&world.observations().names);
                 let story = || world.application().story(None, &|_| false);
@@ -170,10 +181,39 @@ impl Scenario {
         if let Some(RunFailure::Violations(found)) = &mut result.failure {
             found.iter_mut().for_each(|violation| violation.what = names.apply(&violation.what));
         }
-        if let Some(timeline) = &mut result.story {
+        if let Some(timeline) = &mut result.timeline {
             names.apply_to_timeline(timeline);
         }
-        FinishedRun { id, result, has_all_faults, idle_faults }
+        FinishedRun { id, result, has_all_faults, idle_faults, fault_times_us }
+    }
+
+    /// Runs with `drive`. If the run fails and has a timeline, also repeats it without each of its faults.
+    pub(super) fn run_and_explain(
+        &self,
+        id: RunId,
+        trace: Trace,
+        drive: impl Fn(&mut World),
+    ) -> RunResult {
+        let FinishedRun { mut result, fault_times_us, .. } = self.run_one(id, trace, &drive);
+        if result.failure.is_some()
+            && result.timeline.is_some()
+            && fault_times_us.len() <= EXPLAINED_FAULTS_MAX
+        {
+            let fired = fault_times_us.into_iter().enumerate().filter(|(_, at_us)| at_us.is_some());
+            let causes = fired.filter(|&(index, _)| {
+                let other =
+                    self.run_one(RunId { without: Some(index), ..id }, Trace::quiet(), &drive);
+                other.result.failure.is_none()
+            });
+            let description =
+                |index: usize| self.names().apply(&self.scripted_faults[index].description);
+            result.causes = causes.map(|(index, at_us)| (description(index), at_us)).collect();
+        }
+        result
+    }
+
+    pub(super) fn first_run(&self) -> RunId {
+        RunId { seed: self.file.seed, ..RunId::default() }
     }
 
     /// Returns the runs with the file's seed number `index`, one for each variant. The first has the
@@ -181,14 +221,15 @@ impl Scenario {
     pub(crate) fn runs_of_seed(&self, index: u32) -> impl Iterator<Item = FinishedRun> {
         let later = self.file.seed.unwrap_or(0).wrapping_add(index.into());
         let seed = if index == 0 { self.file.seed } else { Some(later) };
-        (0..self.runs.variants())
-            .map(move |variant| self.run_one(RunId { seed, variant }, Trace::quiet(), World::run))
+        (0..self.runs.variants()).map(move |variant| {
+            self.run_one(RunId { seed, variant, without: None }, Trace::quiet(), World::run)
+        })
     }
 
     pub(super) fn run_all(&self, trace: Trace) -> RunResult {
         let mut idle_faults: Vec<_> = self.random_kinds().map(Fault::name).collect();
         if self.runs.seeds == 1 && self.runs.variants() == 1 && idle_faults.is_empty() {
-            return self.run_with(trace, World::run);
+            return self.run_and_explain(self.first_run(), trace, World::run);
         }
         let mut marks = Vec::new();
         let mut account = Account::default();
@@ -198,7 +239,7 @@ impl Scenario {
             let mut first_reaching = None;
             for run in self.runs_of_seed(index) {
                 if run.has_failed() {
-                    return self.run_one(run.id, trace, World::run).result;
+                    return self.run_and_explain(run.id, trace, World::run);
                 }
                 marks.resize(run.result.marks.len(), 0);
                 marks.iter_mut().zip(&run.result.marks).for_each(|(sum, hits)| *sum += hits);
@@ -211,7 +252,7 @@ impl Scenario {
             }
             reached.extend(first_reaching);
         }
-        let first = RunId { seed: self.file.seed, variant: 0 };
+        let first = self.first_run();
         let shown = self.run_one(reached.first().copied().unwrap_or(first), trace, World::run);
         let idle = idle_faults.iter().map(|name| format!("the random fault {name} never fired"));
         let mut unused_pins: Vec<String> = idle.collect();
@@ -274,7 +315,7 @@ mod tests {
             )
         };
         assert_eq!(complaint("", &fault(1)), None);
-        assert_complains("", &fault(3), "O22");
+        assert_complains("", &fault(3), "[expectations]");
     }
 
     #[test]
@@ -291,7 +332,7 @@ mod tests {
     #[test]
     fn oracle_with_nothing_to_check_is_stale() {
         assert_eq!(complaint("oracle = 'O4'", ""), None);
-        assert_complains("oracle = 'O26'", "", "O26 share-groups had nothing to check");
+        assert_complains("oracle = 'O26'", "", "share-groups had nothing to check");
     }
 
     #[test]

@@ -59,6 +59,7 @@ pub(super) struct ServiceEntry {
     group_metadata: Option<Spanned<bool>>,
     producer: Option<Spanned<ServiceProducer>>,
     transactional_id: Option<Spanned<IdScheme>>,
+    pub(super) id: Option<Text>,
     after_abort: Option<Spanned<AfterAbort>>,
     after_unknown_commit: Option<Spanned<AfterUnknownCommit>>,
     batch: Option<Spanned<usize>>,
@@ -101,6 +102,8 @@ pub(super) struct NamedInstance<'a> {
     pub(super) name: String,
     pub(super) service: &'a Text,
     pub(super) member: Member,
+    /// The transactional IDs that it can have at its first start.
+    pub(super) ids: Vec<String>,
 }
 
 fn value<T: Copy>(key: Option<&Spanned<T>>) -> Option<T> {
@@ -137,10 +140,26 @@ pub(super) fn instances<'a>(
                 name: format!("{}{suffix}", config.name),
                 service: &entry.name,
                 member,
+                ids: transactional_ids(&config, index, topology),
             });
         }
     }
     Ok(all)
+}
+
+fn transactional_ids(config: &ServiceConfig, index: usize, topology: &Topology) -> Vec<String> {
+    let name = &config.name;
+    match config.ids {
+        _ if !config.is_transactional() => Vec::new(),
+        IdScheme::Shared => vec![config.shared_id.clone()],
+        IdScheme::PerInstance => vec![format!("{name}-{}", index + 1)],
+        IdScheme::NewAtEachStart => vec![format!("{name}-start-{}", index + 1)],
+        IdScheme::PerPartition => config
+            .inputs
+            .iter()
+            .map(|part| format!("{name}-{}", topology.names.partition(*part)))
+            .collect(),
+    }
 }
 
 /// Returns the topics and side effects that the records of a topic lead to.
@@ -346,7 +365,10 @@ impl ServiceEntry {
             requires_stable: self.require_stable.unwrap_or(true),
             sends_group_metadata: value(self.group_metadata.as_ref()).unwrap_or(true),
             producer: needs_producer.then_some(producer),
-            ids: value(self.transactional_id.as_ref()).unwrap_or_default(),
+            ids: value(self.transactional_id.as_ref())
+                .or(self.id.as_ref().map(|_| IdScheme::Shared))
+                .unwrap_or_default(),
+            shared_id: self.id.as_ref().unwrap_or(&self.name).get_ref().clone(),
             after_abort: value(self.after_abort.as_ref()).unwrap_or_default(),
             after_fenced: value(self.after_fenced.as_ref()).unwrap_or(AfterAbort::Restart),
             fails_on: self.failure_counts(),
@@ -405,6 +427,17 @@ impl ServiceEntry {
             "a side_effect",
         )?;
         require(self.transactional_id.as_ref(), is_transactional, TRANSACTIONS)?;
+        require(self.id.as_ref(), is_transactional, TRANSACTIONS)?;
+        require(
+            self.id.as_ref(),
+            config.ids == IdScheme::Shared,
+            "transactional_id = \"shared\", or no such key",
+        )?;
+        require(
+            self.id.as_ref(),
+            (1..=i16::MAX as usize).contains(&config.shared_id.len()),
+            "1 to 32767 bytes",
+        )?;
         require(self.after_unknown_commit.as_ref(), is_transactional, TRANSACTIONS)?;
         require(self.after_fenced.as_ref(), is_transactional, TRANSACTIONS)?;
         require(self.transaction_timeout_ms.as_ref(), is_transactional, TRANSACTIONS)?;

@@ -5,6 +5,7 @@ use core::str::FromStr;
 
 use verdict_faults::{Message, NameError, Tool};
 
+use super::runs::EXPLAINED_FAULTS_MAX;
 use crate::faults::{Action, Fault};
 use crate::history::PartitionNumber;
 use crate::scenario::Scenario;
@@ -187,6 +188,10 @@ impl fmt::Display for Step {
 }
 
 impl Step {
+    const fn is_fault(&self) -> bool {
+        matches!(self, Self::Fault { action, .. } if !matches!(action.fault, Fault::AdvanceClock | Fault::StartBroker))
+    }
+
     /// Applies the step. After an error the world is unchanged.
     pub(crate) fn apply(&self, world: &mut World) -> Result<(), StepError> {
         match self {
@@ -241,9 +246,25 @@ pub(crate) fn run(world: &mut World, steps: &[Step]) -> Result<(), StaleStep> {
 
 /// Runs a scenario that has steps.
 pub(crate) fn run_scenario(scenario: &Scenario, steps: &[Step], trace: Trace) -> RunResult {
-    let mut stale = None;
-    let mut result = scenario.run_with(trace, |world| stale = run(world, steps).err());
-    if let Some(stale) = stale {
+    let stale = std::cell::OnceCell::new();
+    let mut result = scenario.run_and_explain(scenario.first_run(), trace, |world| {
+        let outcome = run(world, steps);
+        stale.get_or_init(|| outcome.err());
+    });
+    let faults = (0..steps.len()).filter(|at| steps[*at].is_fault());
+    if result.failure.is_some()
+        && result.timeline.is_some()
+        && faults.clone().count() <= EXPLAINED_FAULTS_MAX
+    {
+        let causes = faults.filter(|at| {
+            let others = [&steps[..*at], &steps[at + 1..]].concat();
+            let other = run_scenario(scenario, &others, Trace::quiet());
+            // Without the later steps, the run would pass for another reason.
+            other.failure.is_none() && other.unused_pins.is_empty()
+        });
+        result.causes.extend(causes.map(|at| (steps[at].to_string(), None)));
+    }
+    if let Some(stale) = stale.into_inner().flatten() {
         // The step is the cause of any other problem, so it is reported first.
         result.unused_pins.insert(0, stale.to_string());
     }

@@ -97,7 +97,7 @@ fn reference_to_something_that_does_not_exist_is_a_parse_error() {
         (fault("ms = 1", "crash b1"), "only has b0"),
         (fault("ms = 1", "corrupt 2"), "has p0 to p1"),
         (fault(r#"bucket = "put""#, "drop"), "has no bucket"),
-        (fault(r#"request = "peer WriteTxnMarkers""#, "drop"), "has no peer"),
+        (fault(r#"request = "peer WriteTxnMarkers""#, "drop"), "set cluster.brokers"),
         (HEAD.replace("send p0 2", "send p7 2"), "has p0 to p1"),
         (HEAD.replace("g0", "g3"), "only has g0"),
         (format!("{HEAD}[cluster.properties]\n\"no.such\" = \"1\""), "line 8, column 1"),
@@ -289,7 +289,7 @@ fn check_passes_only_if_it_is_true() {
         let complaint = complaint(&check(&body.replace(true_part, false_part)));
         let complaint = complaint.unwrap_or_else(|| panic!("{body} with {false_part} passed"));
         assert!(
-            complaint.contains("O22: [expectations] line ") && complaint.contains("observed"),
+            complaint.contains("[expectations] line ") && complaint.contains("observed"),
             "{complaint}"
         );
     }
@@ -325,7 +325,7 @@ fn expected_violation_does_not_hide_a_failed_check() {
     let text =
         include_str!("../../../scenarios/classic-end-txn-arrives-in-the-next-transaction.toml");
     let complaint = complaint(&format!("{text}\n[[check]]\nhigh_watermarks.p0 = 99")).unwrap();
-    assert!(complaint.starts_with("O22: "), "{complaint}");
+    assert!(complaint.starts_with("[expectations] "), "{complaint}");
 }
 
 #[test]

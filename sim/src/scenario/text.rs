@@ -8,7 +8,7 @@ use crate::history::ClientId;
 
 const LINE_WIDTH: usize = 116;
 /// The keys that come first, in this order. Most others follow in alphabetical order.
-const FIRST_KEYS: [&str; 23] = [
+const FIRST_KEYS: [&str; 24] = [
     "title",
     "marks",
     "oracle",
@@ -22,6 +22,7 @@ const FIRST_KEYS: [&str; 23] = [
     "random",
     "after",
     "at",
+    "marker",
     "request",
     "response",
     "step",
@@ -76,8 +77,9 @@ fn line(key: &str, value: &Value) -> String {
     text + "\n]\n"
 }
 
+/// Returns whether a key can be left out. An empty table, such as `state = {}`, can enable a feature.
 fn is_empty(value: &Value) -> bool {
-    value.as_table().is_some_and(Table::is_empty) || value.as_array().is_some_and(Vec::is_empty)
+    value.as_array().is_some_and(Vec::is_empty)
 }
 
 /// Returns the lines of a table. Broker properties and long inner tables get a heading of their own.
@@ -87,6 +89,7 @@ fn table_text(name: &str, table: &Table) -> String {
     for (key, value) in ordered(table).into_iter().filter(|(_, value)| !is_empty(value)) {
         let line = line(key, value);
         match value {
+            Value::Table(inner) if key == "properties" && inner.is_empty() => {}
             Value::Table(inner)
                 if key == "properties" || (line.len() > LINE_WIDTH && name == "random") =>
             {
@@ -174,6 +177,9 @@ pub(crate) fn fault_keys(trigger: &NamedTrigger, action: &str, names: ClientName
             let mut table = keys([("bucket", op.into()), ("path", (&**path).into())]);
             table.extend(member.map(|broker| ("broker".to_owned(), (broker as i64).into())));
             table
+        }
+        FaultTrigger::Durable { .. } | FaultTrigger::Op(_) => {
+            unreachable!("no log has such an event")
         }
         FaultTrigger::Ready => keys([("ready", true.into())]),
         FaultTrigger::Time(us) => keys([("ms", ((us / 1_000) as i64).into())]),

@@ -112,7 +112,7 @@ impl Topology {
     }
 
     /// Returns the word for a partition, such as `orders-1`. A topic stands for its first partition.
-    fn partition_word(&self, word: &str) -> String {
+    pub(super) fn partition_word(&self, word: &str) -> String {
         let of_topic =
             self.topics.iter().find(|topic| topic.name == word).map(|topic| topic.parts.start);
         let labelled = self.names.partitions.iter().find(|(_, label)| *label == word);
@@ -120,13 +120,13 @@ impl Topology {
         part.map_or_else(|| word.to_owned(), |part| format!("p{part}"))
     }
 
-    fn group_word(&self, word: &str) -> String {
+    pub(super) fn group_word(&self, word: &str) -> String {
         self.group(word).map_or_else(|| word.to_owned(), |group| format!("g{group}"))
     }
 
     fn replace_names(&self, file: &mut ScenarioFile) {
         let ops = file.clients.iter_mut().flat_map(|client| &mut client.ops);
-        for text in ops.chain(file.faults.iter_mut().map(|fault| &mut fault.action)) {
+        for text in ops {
             let mut words: Vec<String> =
                 text.get_ref().split_whitespace().map(String::from).collect();
             match words.as_mut_slice() {
@@ -134,7 +134,6 @@ impl Topology {
                     *group = self.group_word(group);
                     *part = self.partition_word(part);
                 }
-                [verb, _, part, ..] if verb == "move" => *part = self.partition_word(part),
                 [verb, part, ..] if OPS_WITH_PARTITION.contains(&verb.as_str()) => {
                     *part = self.partition_word(part);
                 }

@@ -25,7 +25,7 @@ const SEEDS: u64 = 100;
 pub fn check() -> Result<(RecordedRun, RunResult), String> {
     if !assess_history(&lost_record()).violations.iter().any(|found| found.oracle == 1) {
         return Err(
-            "O1 did not report a history in which an acknowledged record is missing".to_owned()
+            "the oracle durability did not report a history in which an acknowledged record is missing".to_owned()
         );
     }
     find().ok_or_else(|| {

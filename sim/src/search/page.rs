@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use verdict_page::{DeliveryStatus, StepKind, Timeline, TimelineViolation, render};
+use verdict_page::{DeliveryStatus, StepKind, Timeline, TimelineStep, TimelineViolation, render};
 
 use crate::scenario::CHECKS_ORACLE;
 use crate::world::run::{RunFailure, RunResult};
@@ -19,7 +19,7 @@ pub fn write(
     facts: &[(&str, String)],
     run: &mut RunResult,
 ) -> std::io::Result<()> {
-    let mut story = run.story.take().map_or_else(Timeline::default, |story| *story);
+    let mut story = run.timeline.take().map_or_else(Timeline::default, |story| *story);
     title.clone_into(&mut story.title);
     story.facts = facts.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     if let Some(RunFailure::Violations(found)) = &run.failure
@@ -36,16 +36,13 @@ pub fn write(
                 } else {
                     violation.summary()
                 };
-                story.add_violation(
-                    format!("O{}", violation.oracle),
-                    format!("[{}] {}", violation.oracle_name(), text),
-                );
+                story.add_violation(violation.oracle_name(), text);
             }
         }
         Some(other) => story.add_violation(other.found_by(), other.to_string()),
         None => {}
     }
-    add_causes(&mut story);
+    add_causes(&mut story, &run.causes);
     std::fs::write(path, render(&story))
 }
 
@@ -63,33 +60,33 @@ fn hide_observers(timeline: &mut Timeline) {
     }
 }
 
-/// Starts the first violation at its cause, if the run has so few faults that they explain it.
-fn add_causes(timeline: &mut Timeline) {
-    const CAUSES_MAX: usize = 3;
-    let mut causes = Vec::new();
-    let crash_us =
-        timeline.steps.iter().find(|step| step.kind == StepKind::Crash).map(|step| step.at_us);
-    for (id, step) in timeline.steps.iter().enumerate() {
-        let has_crashed = crash_us.is_some_and(|at_us| at_us <= step.at_us);
-        let lane = timeline.lanes.get(step.lane).map_or("", |lane| &lane.name);
-        let is_lost = step.trip.is_some_and(|trip| trip.fate == DeliveryStatus::Lost);
-        let what = match step.kind {
-            StepKind::Crash | StepKind::Fault => format!("{lane} {}", step.text),
-            // A crash loses messages by itself.
-            _ if is_lost && !step.is_minor && !has_crashed => {
-                format!("a message of {lane} is lost: {}", step.text)
-            }
-            _ => continue,
+/// Starts the first violation at the first of the faults without which the run passes.
+fn add_causes(timeline: &mut Timeline, found: &[(String, Option<u64>)]) {
+    let step_at = |at_us: u64| {
+        let steps = timeline
+            .steps
+            .iter()
+            .enumerate()
+            .filter(|(_, step)| step.at_us >= at_us && !step.is_minor);
+        let is_fault = |step: &TimelineStep| {
+            matches!(step.kind, StepKind::Crash | StepKind::Fault)
+                || step.trip.is_some_and(|trip| !matches!(trip.fate, DeliveryStatus::Arrived(_)))
         };
-        causes.push(TimelineViolation { by: "fault".to_owned(), what, began: Some(id) });
-    }
+        steps.min_by_key(|(_, step)| (step.at_us, !is_fault(step))).map(|(id, _)| id)
+    };
+    let mut causes = Vec::from_iter(found.iter().map(|(what, at_us)| TimelineViolation {
+        by: "fault".to_owned(),
+        what: what.clone(),
+        began: at_us.and_then(step_at),
+    }));
     if let Some(first) = timeline.findings.first_mut()
-        && (1..=CAUSES_MAX).contains(&causes.len())
+        && !causes.is_empty()
     {
         let faults: Vec<&str> = causes.iter().map(|cause| cause.what.as_str()).collect();
         let separator = if first.what.contains('\n') { "\n" } else { ". " };
         first.what = format!("{}{separator}Cause: {}.", first.what, faults.join("; then "));
-        let began = core::mem::replace(&mut first.began, causes[0].began);
+        let began = first.began;
+        first.began = causes[0].began.or(began);
         let what = "the first step that the violation concerns".to_owned();
         causes.push(TimelineViolation { by: "effect".to_owned(), what, began });
         timeline.findings.extend(causes.into_iter().skip(1));

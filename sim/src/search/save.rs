@@ -233,6 +233,7 @@ pub fn save_page(file: &Path, commit: &str) -> std::io::Result<PathBuf> {
     let name = file.file_name().unwrap_or_default().display();
     let mut facts =
         vec![("to reproduce:", format!("verdict-sim replay {name}")), ("commit", commit.into())];
+    facts.push(("broker", scenario.broker()));
     if run.failure.is_some()
         && let Some(mistake) =
             super::schedules::remedy::likely_mistake(&std::fs::read_to_string(file)?)

@@ -2,10 +2,12 @@
 //!
 //! Every event is mixed into a rolling 64-bit hash. Text is formatted only if tracing is enabled.
 
+pub(crate) mod story;
 pub(crate) mod timeline;
 
 use verdict_page::Timeline;
 
+use self::story::Story;
 use self::timeline::TimelineBuilder;
 
 /// The trace of one run.
@@ -87,7 +89,7 @@ impl Trace {
         Self { print: true, detail, ..Self::quiet() }
     }
 
-    /// Also builds a timeline for the HTML page.
+    /// Also builds the story, and a timeline for the HTML page.
     #[must_use]
     pub fn with_timeline(mut self) -> Self {
         self.timeline = Some(Box::default());
@@ -101,13 +103,23 @@ impl Trace {
         }
     }
 
+    /// Calls the closure with the story, if there is one.
+    pub(crate) fn update_story(&mut self, what: impl FnOnce(&mut Story)) {
+        self.update_timeline(|builder| what(&mut builder.story));
+    }
+
+    /// Adds a fault to the story.
+    pub(crate) fn fault(&mut self, now_us: u64, text: impl FnOnce() -> String) {
+        self.update_story(|story| story.fault(now_us, text()));
+    }
+
     /// Returns the timeline builder, if there is one.
     pub(crate) fn timeline(&self) -> Option<&TimelineBuilder> {
         self.timeline.as_deref()
     }
 
     /// Takes the timeline, if one was built.
-    pub(crate) fn take_story(&mut self) -> Option<Timeline> {
+    pub(crate) fn take_timeline(&mut self) -> Option<Timeline> {
         self.timeline.take().map(|builder| builder.end())
     }
 

@@ -220,7 +220,13 @@ impl Client {
             let Role { name, description, .. } = client.role();
             let id = client.transactional_id();
             let given = names.clients.get(&number).or(id.as_ref().map(|(id, _)| id));
-            ClientRole { name: given.map_or(name, String::as_str).to_owned(), description, id }
+            let is_observer = given.is_none() && (number == 0 || client.is::<SimpleConsumer>());
+            ClientRole {
+                name: given.map_or(name, String::as_str).to_owned(),
+                description,
+                id,
+                is_observer,
+            }
         };
         (0..).zip(clients).map(lane).collect()
     }

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use verdict_core::io::ConnId;
-use verdict_core::wire::{Request, Response};
+use verdict_core::wire::Response;
 
 use super::client::connections::{ClientCall, ClientSession};
 use super::client::error_codes::{ErrorReaction, is_outcome_unknown};
@@ -43,6 +43,8 @@ enum TwoPhaseStage {
     /// EndTxn is in flight.
     Ending,
 }
+
+pub(super) const PROPERTY: (&str, &str) = ("transaction.two.phase.commit.enable", "true");
 
 /// The maximum number of restarts during fault injection.
 const MAX_RESTARTS: u32 = 8;
@@ -131,11 +133,7 @@ impl TwoPhaseClient {
 
     fn init(&mut self, env: &mut Env) {
         let mut next = self.writer.init(1_000, false);
-        if let Request::InitProducerId(init) = &mut next.request {
-            init.enable2_pc = true;
-            init.keep_prepared_txn = true;
-            next.version = 6;
-        }
+        next.enable_two_phase(true);
         self.session.call(env, next.call, next.version, next.request);
     }
 
@@ -351,6 +349,6 @@ impl Workload for TwoPhaseClient {
     }
 
     fn properties(&self) -> Vec<(&'static str, &'static str)> {
-        vec![("transaction.two.phase.commit.enable", "true")]
+        vec![PROPERTY]
     }
 }

@@ -75,7 +75,9 @@ impl World {
     /// Takes the snapshot for the checks at the end, before the liveness check adds transactions of
     /// its own. Returns `false` while it waits for the scenario's transactions to complete.
     pub(super) fn observe_end(&mut self) -> bool {
-        if self.env.observations.points.iter().all(|pending| pending.point != CheckPoint::End) {
+        let has_checks =
+            self.env.observations.points.iter().any(|pending| pending.point == CheckPoint::End);
+        if !has_checks && !self.env.observations.awaits_transactions {
             return true;
         }
         let snapshot = self.snapshot(None);
@@ -91,7 +93,9 @@ impl World {
             .iter_mut()
             .filter(|pending| pending.point == CheckPoint::End);
         ends.for_each(|end| end.snapshot = Some(snapshot.clone()));
-        self.env.scripted_faults.end();
+        if has_checks {
+            self.env.scripted_faults.end();
+        }
         true
     }
 }

@@ -6,6 +6,7 @@ use super::{RunPhase, World};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::holds::Held;
 use crate::env::late_requests::ConnectionEnd;
+use crate::faults::action::MovedTopic;
 use crate::faults::choices::Label;
 use crate::faults::scripted::{FiredFault, ScriptedFaults};
 use crate::faults::{Action, Fault};
@@ -30,23 +31,28 @@ fn member(clients: &mut [Client], client: ClientId) -> Result<&mut Member, &'sta
 impl World {
     /// Has the handler of each fault that does not change the message or operation of its trigger.
     pub(super) fn apply_scripted_fault(&mut self, fired: FiredFault) -> Effect {
+        let fired = FiredFault { action: self.env.resolve_roles(fired.action)?, ..fired };
         let Action { fault, peer, client, us, .. } = fired.action;
         let index = fired.action.broker.unwrap_or(0);
+        if fault == Fault::CrashBroker && self.env.scripted_faults.is_at_record(fired) {
+            self.discard_markers_in_flight();
+        }
         let env = &mut self.env;
         let broker = self.brokers.get_mut(index).ok_or("the broker does not exist")?;
         match fault {
             Fault::CrashBroker | Fault::PowerOff | Fault::KillBroker => {
                 running(broker)?.crash_as_scripted(env, fired.action);
             }
-            Fault::Shutdown => running(broker)?.begin_shutdown(env),
+            Fault::Shutdown => {
+                running(broker)?;
+                env.trace.fault(env.now_us, || format!("b{index} begins a clean shutdown"));
+                broker.begin_shutdown(env);
+            }
             Fault::PauseBroker => running(broker)?.pause_for(env, us),
             Fault::ReplaceBroker => self.replace_broker(index)?,
             Fault::JumpClock => broker.jump(env, fired.action.shift_ms),
             Fault::CutBrokers => self.cut_brokers(index, peer, us)?,
-            Fault::MoveLeader => {
-                let Action { topic, partition, .. } = fired.action;
-                env.move_leader_by_name(topic.name(), partition.into(), peer, us)?;
-            }
+            Fault::MoveLeader | Fault::MoveCoordinator => self.move_role(fired)?,
             Fault::LoseCheckpoints | Fault::LoseSegment | Fault::Corrupt => {
                 broker.pending_damage.push(fired);
                 // The broker replaces this result when it applies the damage.
@@ -70,6 +76,24 @@ impl World {
             Fault::FailBatch => self.fail_batch(client)?,
             Fault::SlowBatch => member(&mut self.clients, client)?.slow_batch(env, us)?,
             _ => unreachable!("{fault:?} has no handler"),
+        }
+        Ok(())
+    }
+
+    fn move_role(&mut self, fired: FiredFault) -> Effect {
+        let Action { fault, topic, partition, peer, us, .. } = fired.action;
+        let env = &mut self.env;
+        if fault == Fault::MoveCoordinator && env.leader_of(topic, partition) == Some(peer) {
+            return Err("that broker was already the coordinator");
+        }
+        env.trace.fault(env.now_us, || match topic {
+            MovedTopic::Records => format!("p{partition} is moved to b{peer}"),
+            MovedTopic::Transactions => format!("the transaction coordinator is moved to b{peer}"),
+            MovedTopic::Offsets => format!("the group coordinator is moved to b{peer}"),
+        });
+        env.move_leader_by_name(topic.name(), partition.into(), peer, us)?;
+        if env.scripted_faults.is_at_record(fired) {
+            self.hold_markers_for(fired);
         }
         Ok(())
     }

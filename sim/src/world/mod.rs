@@ -17,6 +17,8 @@ pub(crate) mod driver_features;
 pub(crate) mod fault_handlers;
 pub(crate) mod fault_log;
 pub(crate) mod file_regions;
+mod formation;
+mod held_markers;
 mod lasting_faults;
 pub(crate) mod manual;
 pub(crate) mod panic_site;
@@ -47,6 +49,7 @@ use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::cluster::bucket::ArrivedBucketOp;
 use crate::env::disk::SimDisk;
+use crate::env::durable_records::DurableRecords;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::long_outage::LongOutage;
 use crate::env::settings::WorldSettings;
@@ -57,6 +60,8 @@ use crate::history::{ClientId, Event, History};
 use crate::marks;
 use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::RequestKey;
+use crate::trace::timeline::TimelineBuilder;
+use crate::trace::timeline::display::code_text;
 use crate::trace::{Trace, TraceEventKind};
 use crate::workloads::{Auditor, Client, Operator, Producer, RestrictedClient};
 
@@ -110,6 +115,10 @@ pub struct RunOutcome {
     pub lives: u64,
     /// Descriptions of the scripted faults that never fired or had no effect.
     pub unused_pins: Vec<String>,
+    /// The story, if the trace has a timeline.
+    pub story: Option<String>,
+    /// The roles of the brokers, if that story has several.
+    pub placement: Option<String>,
 }
 
 /// The brokers, clients, network, disks and clocks of one run.
@@ -135,6 +144,8 @@ pub struct World {
     pub(crate) progress: progress::Progress,
     /// The features that a scenario has chosen. A generated world draws them.
     driver_features: Option<DriverFeatures>,
+    formation: formation::Formation,
+    held_markers: held_markers::HeldMarkers,
     proving: usize,
     work_us: u64,
     intensity: u32,
@@ -216,6 +227,8 @@ impl World {
             manual: manual::ManualState::default(),
             progress: progress::Progress::default(),
             driver_features: None,
+            formation: formation::Formation::Done,
+            held_markers: held_markers::HeldMarkers::default(),
             proving: 0,
             work_us: plan.work_us,
             intensity: plan.intensity,
@@ -291,12 +304,30 @@ impl World {
             let roles = Client::lanes(&self.clients, &self.env.observations.names);
             timeline.begin(&roles, self.brokers.len(), self.env.settings.parts);
         });
+        let env = &self.env;
+        if env.trace.wants_lines()
+            || env.trace.timeline().is_some()
+            || env.scripted_faults.awaits_record()
+        {
+            let partitions = self.brokers[0].config.offsets_topic_num_partitions;
+            self.env.durable = Some(Box::new(DurableRecords::new(self.group_count(), partitions)));
+        }
         for broker in &mut self.brokers {
             broker.start(&mut self.env);
         }
         for at_us in self.env.scripted_faults.times().collect::<Vec<_>>() {
             self.env.queue.push(at_us, ScheduledEvent::ScriptedFault);
         }
+        if self.formation == formation::Formation::Done {
+            self.wake_first_client();
+        }
+    }
+
+    fn group_count(&self) -> u16 {
+        self.clients[0].get::<Auditor>().map_or(0, Auditor::groups)
+    }
+
+    fn wake_first_client(&mut self) {
         // That client wakes the auditor after its first change.
         let first = self.reconfiguring_client().unwrap_or(0);
         self.clients[first].wake(&mut self.env);
@@ -348,8 +379,15 @@ impl World {
 
     /// Returns the result of the run, which either completed or ended in a panic.
     #[must_use]
-    pub fn outcome(self) -> RunOutcome {
+    pub fn outcome(mut self) -> RunOutcome {
+        let mut told = None;
+        self.env
+            .trace
+            .update_timeline(|it| told = Some(it.story_text(&self.env.observations.names)));
+        let (placement, story) = told.unzip();
         RunOutcome {
+            story,
+            placement: placement.flatten(),
             inputs: self.brokers.iter().map(|broker| broker.inputs).sum(),
             lives: self.brokers.iter().map(|broker| u64::from(broker.incarnation)).sum(),
             operations: self.env.operations(),
@@ -389,6 +427,10 @@ impl World {
             self.observe_stable_offsets();
             self.apply_due_faults();
         }
+        if self.env.trace.timeline().is_some() {
+            self.env.scripted_faults.note_time(self.env.now_us);
+        }
+        self.release_markers();
     }
 
     /// Returns `false` if the event is deferred or dropped.
@@ -400,6 +442,7 @@ impl World {
         if self.targets_stopped_broker(&event) {
             return false;
         }
+        let Some(event) = self.unless_held(event) else { return false };
         self.pass_to_target(event);
         true
     }
@@ -454,7 +497,7 @@ impl World {
             }
             ScheduledEvent::Confirm { broker, incarnation, id, changes } => {
                 let from = BrokerIncarnation { broker, incarnation };
-                env.with_cluster(|cluster, scheduler| cluster.commit(scheduler, from, id, changes));
+                env.commit(from, id, changes);
             }
             ScheduledEvent::Bucket { broker, incarnation, ticket, op, fate, sent_us } => {
                 let arrived = ArrivedBucketOp { ticket, op: *op, fate, sent_us };
@@ -513,7 +556,8 @@ impl World {
         env.responder.broker = env.broker_of(conn);
         env.trace.update_timeline(|timeline| timeline.mark_arrived(env.now_us, (conn, corr, true)));
         env.trace.event(env.now_us, TraceEventKind::Net, [client.into(), conn.0, corr.into(), 0]);
-        env.trace_line(client, || format!("< {api} code {}", crate::workloads::code_of(&response)));
+        env.trace_line(client, || format!("< {api} {}", code_text(&response)));
+        env.trace.update_story(|story| story.response(env.now_us, key, &response));
         let is_stale = env.is_response_stale();
         env.note_if_limited(key, &response);
         env.txn_requests.on_response(
@@ -571,26 +615,9 @@ impl World {
             self.env.application.last_write_us = now_us;
         }
         self.env.wake_waiting_instances();
+        let is_formed = self.form_cluster();
         match self.phase {
-            RunPhase::Create if self.env.topic_created => {
-                self.enter(RunPhase::Work);
-                // Faults can delay the creation until the time for the workload is used up.
-                self.work_us = self.work_us.max(now_us + self.work_us / 2);
-                self.env.profile.intensify(self.intensity);
-                if !self.env.profile.pacing.is_enabled() {
-                    self.env.long_outage = LongOutage::Allowed;
-                }
-                if self.env.settings.loses_power {
-                    // The clients rely on the topic, so make it durable before they start.
-                    self.brokers[0].write_back();
-                }
-                for client in &mut self.clients[1..] {
-                    client.wake(&mut self.env);
-                }
-                if self.env.observations.linger_us.is_some() {
-                    self.apply_due_faults();
-                }
-            }
+            RunPhase::Create if is_formed && self.env.topic_created => self.begin_work(),
             RunPhase::Create if now_us > self.work_us + SLACK_US => {
                 self.report_stuck("failed to create the topic");
             }
@@ -602,6 +629,7 @@ impl World {
             RunPhase::Work if self.is_work_done() => self.wind_down(),
             RunPhase::WindDown if self.producers_done() => {
                 if self.observe_end() {
+                    self.env.trace.update_timeline(TimelineBuilder::end_story);
                     self.enter(RunPhase::Prove);
                     self.proving = 0;
                     self.prove_next();
@@ -629,6 +657,30 @@ impl World {
             | RunPhase::Conformance
             | RunPhase::Over
             | RunPhase::SteadyState => {}
+        }
+    }
+
+    fn begin_work(&mut self) {
+        self.enter(RunPhase::Work);
+        if self.env.trace.timeline().is_some() {
+            let placement = self.describe_placement();
+            self.env.trace.update_story(|story| story.begin(placement));
+        }
+        // Faults can delay the creation until the time for the workload is used up.
+        self.work_us = self.work_us.max(self.env.now_us + self.work_us / 2);
+        self.env.profile.intensify(self.intensity);
+        if !self.env.profile.pacing.is_enabled() {
+            self.env.long_outage = LongOutage::Allowed;
+        }
+        if self.env.settings.loses_power {
+            // The clients rely on the topic, so make it durable before they start.
+            self.brokers[0].write_back();
+        }
+        for client in &mut self.clients[1..] {
+            client.wake(&mut self.env);
+        }
+        if self.env.observations.linger_us.is_some() {
+            self.apply_due_faults();
         }
     }
 

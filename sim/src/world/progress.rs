@@ -81,7 +81,13 @@ impl World {
         let pacing = self.env.profile.pacing;
         let is_late = self.env.now_us > self.work_us;
         if !pacing.is_enabled() {
-            return is_late || self.producers_done();
+            // A broker can respond before it writes the records that a fault waits for.
+            let awaits_record = || {
+                self.env.scripted_faults.awaits_record()
+                    && self.env.durable.as_ref().is_some_and(|it| it.has_unfinished())
+            };
+            return is_late
+                || (self.producers_done() && !awaits_record() && self.held_markers.is_empty());
         }
         let progress = &self.progress;
         let needs_time = |client: &Client| {

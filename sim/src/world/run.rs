@@ -147,7 +147,13 @@ pub struct RunResult {
     /// The trace lines, if they were stored.
     pub lines: Vec<String>,
     /// The timeline, if one was built.
-    pub story: Option<Box<Timeline>>,
+    pub timeline: Option<Box<Timeline>>,
+    /// The calls, faults, transitions and markers of the workload, and its records. It is built with the timeline.
+    pub story: Option<String>,
+    /// The roles of the brokers, if that story has several.
+    pub placement: Option<String>,
+    /// The faults without which the run passes, each with its time if that is known. Found with the timeline.
+    pub causes: Vec<(String, Option<u64>)>,
     /// The choice log, if one was recorded.
     pub recording: Option<ChoiceLog>,
     /// What the run exercised and the oracles checked.
@@ -297,7 +303,10 @@ fn finished(mut outcome: RunOutcome, marks: Vec<u64>) -> RunResult {
         marks,
         unused_pins: outcome.unused_pins,
         lines: outcome.trace.take_lines(),
-        story: outcome.trace.take_story().map(Box::new),
+        timeline: outcome.trace.take_timeline().map(Box::new),
+        story: outcome.story,
+        placement: outcome.placement,
+        causes: Vec::new(),
         recording: outcome.choices.take_recording(),
     }
 }
@@ -313,7 +322,10 @@ fn failed(failure: RunFailure, marks: Vec<u64>) -> RunResult {
         marks,
         unused_pins: Vec::new(),
         lines: Vec::new(),
+        timeline: None,
         story: None,
+        placement: None,
+        causes: Vec::new(),
         recording: None,
         account: Account::default(),
     }

@@ -38,7 +38,7 @@ fn building_a_timeline_does_not_change_the_run() {
         let (quiet, with_timeline) =
             (run_seed(seed, Trace::quiet()), run_seed(seed, Trace::quiet().with_timeline()));
         assert_eq!(quiet.hash, with_timeline.hash, "seed {seed}");
-        assert!(quiet.story.is_none() && with_timeline.story.is_some(), "seed {seed}");
+        assert!(quiet.timeline.is_none() && with_timeline.timeline.is_some(), "seed {seed}");
     }
 }
 

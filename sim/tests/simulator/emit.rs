@@ -116,8 +116,8 @@ fn canary_becomes_a_short_scenario_that_fails_with_any_seeds_and_passes_when_fix
         let text = text.replacen("title", &format!("{seed}title"), 1);
         // The file reports its first failing run, in which the defect may stop the clients instead.
         let problem = complaint(&text).expect("the scenario fails");
-        let is_stalled = !seed.is_empty() && problem.starts_with("O14:");
-        assert!(problem.starts_with("O1:") || is_stalled, "{problem}\n{text}");
+        let is_stalled = !seed.is_empty() && problem.starts_with("[liveness]");
+        assert!(problem.starts_with("[durability]") || is_stalled, "{problem}\n{text}");
         assert_eq!(complaint(&text.replace("\"ignored-syncs\"", "\"pipelining\"")), None, "{text}");
     }
 }

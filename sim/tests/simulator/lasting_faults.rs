@@ -42,7 +42,7 @@ fn run_days(key: &str, value: &str) -> RunResult {
 
 fn assert_fails_with(run: &RunResult, text: &str) {
     let failure = run.failure.as_ref().map(ToString::to_string).unwrap_or_default();
-    assert!(failure.starts_with("O24") && failure.contains(text), "{failure}");
+    assert!(failure.starts_with("[expiration]") && failure.contains(text), "{failure}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use verdict_sim::world::run::RunResult;
 fn replayed(name: &str) -> Timeline {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
     let scenario = Scenario::load(&dir.join(name)).expect("the scenario is valid");
-    *scenario.run(Trace::quiet().with_timeline()).story.expect("the run has a timeline")
+    *scenario.run(Trace::quiet().with_timeline()).timeline.expect("the run has a timeline")
 }
 
 fn find_step(timeline: &Timeline, is: impl Fn(&TimelineStep) -> bool) -> usize {
@@ -51,7 +51,8 @@ fn last_stable_offset_waits_for_open_transaction() {
     let of_it = || timeline.offsets.iter().filter(|offsets| offsets.lane == lane);
     let open =
         of_it().rfind(|offsets| offsets.at_us < at_us).expect("a record precedes the marker");
-    assert_eq!((open.last_stable, open.end), (0, 1));
+    // The marker is in the log, and is not durable yet.
+    assert_eq!((open.last_stable, open.end), (0, 2));
     assert!(of_it().any(|offsets| (offsets.last_stable, offsets.end) == (2, 2)));
 }
 
@@ -74,7 +75,7 @@ fn violation_page_links_to_the_lost_record() {
     let gone = |step: &TimelineStep| {
         step.kind == StepKind::Fault && step.text.ends_with("records were lost")
     };
-    find_step(run.story.as_ref().expect("the run has a timeline"), gone);
+    find_step(run.timeline.as_ref().expect("the run has a timeline"), gone);
     let file = std::env::temp_dir().join(format!("verdict-run-{}.html", std::process::id()));
     page::write(&file, "a disk ignores syncs", &[("commit", "none".to_owned())], &mut run)
         .expect("the temporary directory is writable");
@@ -104,7 +105,7 @@ fn failover_in_prepare_commit_fits_on_two_screens() {
         [[fault]]\nat = { mark = 'txn.prepare.persisted' }\ndo = 'crash 20000'";
     let run =
         Scenario::parse(text).expect("the scenario is valid").run(Trace::quiet().with_timeline());
-    let timeline = run.story.expect("the run has a timeline");
+    let timeline = run.timeline.expect("the run has a timeline");
     let shown = timeline.steps.iter().filter(|step| !step.is_minor && step.kind != StepKind::Part);
     let rows: Vec<_> =
         shown.take_while(|step| step.text != "observes that transaction 1 is committed").collect();

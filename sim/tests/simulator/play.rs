@@ -266,3 +266,61 @@ fn output_partition_of_a_service_is_visible_without_scrolling() {
     let Some(seen) = run_script(&Server::start(&[&file]), script) else { return };
     assert_eq!(seen, json!([2, 0]));
 }
+
+#[test]
+fn key_takes_a_step_after_the_menu_and_after_a_click_in_the_timeline() {
+    let script = "
+        const press = async (target) => {
+          const event = new KeyboardEvent('keydown', { key: 'n', bubbles: true, cancelable: true });
+          target.dispatchEvent(event);
+          await idle();
+          return [event.defaultPrevented, texts('#steps li').length];
+        };
+        const inMenu = await press(one('#failure'));
+        await until(() => !one('iframe.loading'));
+        return [inMenu, await press(one('iframe').contentDocument.body)];";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    assert_eq!(seen, json!([[true, 4], [true, 5]]));
+}
+
+#[test]
+fn undo_takes_back_one_step_after_another_tab_has_taken_several() {
+    let script = "
+        for (let count = 0; count < 4; count += 1) await fetch('step', { method: 'POST', body: 'advance-clock 1' });
+        await click('#undo');
+        return texts('#steps li').length;";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    assert_eq!(seen, json!(6));
+}
+
+#[test]
+fn guide_describes_no_abort_after_a_commit() {
+    let script = "
+        const seen = [];
+        for (const next of ['t1: commit', 'new-instance t1', 'advance-clock 100', 'advance-clock 100']) {
+          await step(next);
+          seen.push(texts('#guide button').length);
+        }
+        return seen;";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    assert_eq!(seen, json!([0, 0, 0, 0]));
+}
+
+#[test]
+fn focus_stays_on_a_button_after_a_step() {
+    let script = "
+        one('button[data-step^=\"t1: send p0\"]').focus();
+        await step('t1: send p0');
+        return document.activeElement.dataset.step;";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    assert_eq!(seen, json!("t1: send p0"));
+}
+
+#[test]
+fn timeline_of_an_unfinished_run_claims_no_result() {
+    let script = "
+        await until(() => !one('iframe.loading'));
+        return one('iframe').contentDocument.querySelector('#findings').textContent;";
+    let Some(seen) = run_script(&Server::start(&[]), script) else { return };
+    assert!(seen.as_str().unwrap().contains("unfinished"), "{seen}");
+}

@@ -20,13 +20,21 @@ fn files(dir: &str) -> Vec<PathBuf> {
 
 /// `.ci/run sim` replays all files in both orders, which takes minutes without optimization.
 #[test]
-fn every_scenario_of_shared_syncs_has_its_expected_result() {
-    let is_selected = |path: &PathBuf| path.to_string_lossy().contains("/shared-sync-");
+fn every_scenario_of_a_crash_has_its_expected_result_on_both_brokers() {
+    let is_selected = |path: &PathBuf| path.to_string_lossy().contains("/crash-");
     let selected: Vec<PathBuf> = files("scenarios").into_iter().filter(is_selected).collect();
     assert!(!selected.is_empty());
     for path in selected {
-        let scenario = Scenario::load(&path).unwrap();
-        assert_eq!(scenario.complaint(&scenario.run(Trace::quiet())), None, "{path:?}");
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(!text.contains("expect_on_server"), "{path:?} must apply its checks on both");
+        for profile in [BrokerProfile::Kafka, BrokerProfile::Server] {
+            let scenario = Scenario::parse_with(&text, profile).unwrap();
+            assert_eq!(
+                scenario.complaint(&scenario.run(Trace::quiet())),
+                None,
+                "{path:?} {profile:?}"
+            );
+        }
     }
 }
 

@@ -67,7 +67,7 @@ pub use self::markers::MarkerOutcome;
 pub use self::open_transactions::OpenTransaction;
 use self::ordered_log::OrderedLog;
 use self::producer_ids::ProducerIdManager;
-pub use self::records::{TxnRecordError, decode_key};
+pub use self::records::{RecordedTxn, TxnRecordError, decode_key};
 pub use self::requests::{TxnProducer, TxnProtocol};
 use self::shard::{TxnEntry, TxnShard};
 pub use self::stale_read_check::Deployment;

@@ -168,6 +168,30 @@ fn put_tags(out: &mut BytesMut, metadata: &TransactionMetadata) {
     }
 }
 
+/// What a value says about its transaction, for a tool that reads the log.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordedTxn {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub state: TxnState,
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl RecordedTxn {
+    /// Decodes a value.
+    pub fn decode(value: &Bytes) -> Result<Self, TxnRecordError> {
+        let TransactionMetadata { producer_id, producer_epoch, state, partitions, .. } =
+            decode_value(value)?;
+        Ok(Self {
+            producer_id,
+            producer_epoch,
+            state,
+            partitions: partitions.into_iter().collect(),
+        })
+    }
+}
+
 /// Decodes a value. Fields that version 0 lacks get their defaults.
 pub(crate) fn decode_value(value: &Bytes) -> Result<TransactionMetadata, TxnRecordError> {
     let mut reader = RecordReader::new(value);

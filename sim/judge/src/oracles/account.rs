@@ -252,14 +252,14 @@ impl fmt::Display for Account {
         }
         let mut checked = Vec::new();
         let mut skipped = Vec::new();
-        for ((number, oracle), &runs) in (1..).zip(Oracle::ALL).zip(&self.checked) {
+        for (oracle, &runs) in Oracle::ALL.iter().zip(&self.checked) {
             let name = oracle.name();
             if runs == 0 {
-                skipped.push(format!("O{number} {name}"));
+                skipped.push(name.to_owned());
             } else if is_single {
-                checked.push(format!("O{number} {name}"));
+                checked.push(name.to_owned());
             } else {
-                checked.push(format!("O{number} {name} {runs}/{}", self.runs.saturating_sub(runs)));
+                checked.push(format!("{name} {runs}/{}", self.runs.saturating_sub(runs)));
             }
         }
         write_list(f, if is_single { "checked" } else { "runs checked/skipped" }, &checked)?;

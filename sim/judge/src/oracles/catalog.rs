@@ -81,11 +81,11 @@ pub(super) fn name_of(oracle: u8) -> &'static str {
     Oracle::from_number(oracle).map_or("unknown", Oracle::name)
 }
 
-/// Returns the number and the name of an oracle, such as `O5 atomicity`.
+/// Returns the name of an oracle, such as `atomicity`.
 #[doc(hidden)]
 #[must_use]
 pub fn oracle_label(oracle: u8) -> String {
-    format!("O{oracle} {}", name_of(oracle))
+    name_of(oracle).to_owned()
 }
 
 #[cfg(test)]

@@ -109,8 +109,7 @@ impl Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Scripts match the `O5:` prefix, so the name follows the colon.
-        write!(f, "O{}: [{}] {}", self.oracle, self.oracle_name(), self.what)
+        write!(f, "[{}] {}", self.oracle_name(), self.what)
     }
 }
 

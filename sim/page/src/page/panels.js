@@ -35,7 +35,9 @@ const fillHead = () => {
 const fillFindings = () => {
   const findings = document.getElementById("findings");
   if (story.findings.length === 0) {
-    findings.append(element("div", "All checks passed: no oracle reported a violation.", { className: "fine" }));
+    findings.append(story.is_unfinished
+      ? element("div", "The run is unfinished. The oracles check it when it ends.")
+      : element("div", "All checks passed: no oracle reported a violation.", { className: "fine" }));
     return;
   }
   const row = ({ by, what, began }, first) => {

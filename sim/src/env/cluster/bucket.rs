@@ -252,6 +252,9 @@ impl SimBucket {
         }
         let scripted = scheduler.scripted_faults.bucket(op.name(), op.key(), broker);
         if let Some(action) = scripted {
+            scheduler.trace.fault(scheduler.now_us, || {
+                action.message_story(&format!("a request of b{broker} to the bucket"))
+            });
             fate = self.scripted_fate(scheduler, broker, action).unwrap_or(fate);
             if matches!(action.fault, Fault::LoseResponse | Fault::DelayRequest | Fault::Stall) {
                 at += action.us;
@@ -485,11 +488,13 @@ impl Env {
         let ArrivedBucketOp { ticket, op, fate, sent_us } = arrived;
         let Some(cluster) = &mut self.cluster else { return };
         let Some(bucket) = &mut cluster.bucket else { return };
+        let mut created = None;
         let is_awaited = bucket.awaited.remove(&(sender, ticket));
         if let BucketOp::Create { key, data } = &op
             && fate != BucketOpFate::Conflict
             && !bucket.memory.objects.contains_key(key)
         {
+            created = self.durable.is_some().then(|| data.clone());
             if key.contains("/checkpoint/") {
                 self.holds.on_step(ProtocolStep::Checkpoint);
             }
@@ -515,6 +520,9 @@ impl Env {
         };
         if bucket.invariants.observe(&bucket.memory) {
             self.on_new_metadata();
+        }
+        if let Some(data) = created {
+            self.note_stored_object(sender.broker, &key, &data);
         }
         self.with_bucket(|bucket, scheduler| {
             bucket.respond(scheduler, sender, ticket, fate, &key, &outcome);

@@ -1,25 +1,16 @@
 //! Changes partition leaders, and notifies the old leader and the other brokers after independent
 //! delays.
 
-use kacrab_protocol::generated::AlterPartitionReassignmentsRequestData;
-use kacrab_protocol::generated::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use verdict_core::cluster::{PartitionLeader, PeerRequestId};
+use verdict_core::cluster::PartitionLeader;
 use verdict_core::types::{PartitionId, TRANSACTION_STATE_TOPIC};
-use verdict_core::wire::Request;
 use verdict_page::StepKind;
 
 use super::SimCluster;
 use crate::env::Env;
-use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{EventQueue, ScheduledEvent};
 use crate::env::scheduler::Scheduler;
 use crate::faults::Fault;
 use crate::faults::choices::{Choices, Label};
-
-/// An incarnation that no broker has. Responses addressed to it are dropped.
-const NO_INCARNATION: u32 = u32::MAX;
 
 impl SimCluster {
     /// Returns whether the leader of a partition is a transaction coordinator.
@@ -72,7 +63,8 @@ impl Env {
     /// independent delays.
     pub(crate) fn move_leader(&mut self, id: PartitionId, to: usize) {
         if self.has_bucket() {
-            return self.reassign(id, to);
+            let partition = self.cluster_mut().name_of(id);
+            return self.reassign(to, &[(partition, to)]);
         }
         let Some(leader) = self.cluster_mut().leader_mut(id) else { return };
         let old = leader.node as usize - 1;
@@ -96,30 +88,6 @@ impl Env {
         self.maybe_age_epochs(id);
         self.note_leader_change(id);
         self.with_cluster(|cluster, scheduler| cluster.announce_leader(scheduler, id, to));
-    }
-
-    /// Sends AlterPartitionReassignments to a broker that uses a bucket, as an operator would, and
-    /// ignores the response.
-    fn reassign(&mut self, id: PartitionId, to: usize) {
-        let node = to as i32 + 1;
-        let partition = ReassignablePartition {
-            partition_index: id.partition,
-            replicas: Some(vec![node]),
-            ..Default::default()
-        };
-        let name = self.cluster_mut().topic_of(id).to_owned().into();
-        let topics =
-            vec![ReassignableTopic { name, partitions: vec![partition], ..Default::default() }];
-        let data = AlterPartitionReassignmentsRequestData { topics, ..Default::default() };
-        let request = Box::new(Request::AlterPartitionReassignments(data));
-        self.send_to_peer(
-            BrokerIncarnation { broker: to, incarnation: NO_INCARNATION },
-            PeerRequestId(0),
-            node,
-            1,
-            None,
-            request,
-        );
     }
 
     /// Moves the leadership of a random partition to a random broker.

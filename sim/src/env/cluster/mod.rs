@@ -19,6 +19,7 @@ mod leases;
 mod listings;
 mod peers;
 pub(crate) mod racks;
+mod roles;
 mod stale_responses;
 
 use std::sync::Arc;
@@ -416,13 +417,14 @@ impl SimCluster {
     }
 
     /// Applies a commit request that has reached the store, even if the broker has crashed since.
+    /// Returns the partitions for which it was fenced.
     pub(crate) fn commit(
         &mut self,
         scheduler: &mut Scheduler<'_>,
         sender: BrokerIncarnation,
         id: ConfirmId,
         changes: Vec<SharedChange>,
-    ) {
+    ) -> Vec<PartitionId> {
         let BrokerIncarnation { broker, incarnation } = sender;
         let fenced = self.apply(broker, changes);
         let latency_us = scheduler.choices.between(Label::Latency, 50, 500);
@@ -430,8 +432,9 @@ impl SimCluster {
         let last_arrival = &mut self.store_arrivals_us[broker].1;
         let at = (now_us + latency_us).max(*last_arrival + 1);
         *last_arrival = at;
-        let input = Box::new(ClusterInput::Confirmed { id, fenced });
+        let input = Box::new(ClusterInput::Confirmed { id, fenced: fenced.clone() });
         scheduler.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
+        fenced
     }
 
     /// Allocates a block of producer ids to a broker.
@@ -448,7 +451,24 @@ impl SimCluster {
         scheduler.queue.push(at, ScheduledEvent::ClusterInput { broker, incarnation, input });
     }
 }
+
 impl Env {
+    /// Commits the changes of a broker in a cluster without a bucket.
+    pub(crate) fn commit(
+        &mut self,
+        from: BrokerIncarnation,
+        id: ConfirmId,
+        changes: Vec<SharedChange>,
+    ) {
+        let followed = self.durable.is_some().then(|| changes.clone());
+        let fenced =
+            self.with_cluster(|cluster, scheduler| cluster.commit(scheduler, from, id, changes));
+        if let Some(mut changes) = followed {
+            changes.retain(|change| !fenced.contains(&change.partition));
+            self.note_committed(from.broker, &changes);
+        }
+    }
+
     /// Runs an operation of the cluster. Panics with a standalone broker.
     pub(crate) fn with_cluster<T>(
         &mut self,

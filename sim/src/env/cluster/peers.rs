@@ -17,9 +17,10 @@ use crate::faults::action::is_fault;
 use crate::faults::choices::{Choices, Label, owners};
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
-use crate::requests::RequestKey;
+use crate::requests::{RequestKey, partition_list, partitions_in_response, partitions_of};
 use crate::trace::timeline::ApiResponse;
 use crate::trace::timeline::display::api_name;
+use verdict_core::types::TopicPartition;
 
 /// The time after which a lost message breaks its connection, in microseconds.
 const PEER_TIMEOUT_US: u64 = 1_000_000;
@@ -32,7 +33,7 @@ const FIRST_PEER_CONN: u64 = 1 << 40;
 #[derive(Clone, Debug)]
 pub(crate) struct PeerRequest {
     pub(crate) from: usize,
-    incarnation: u32,
+    pub(crate) incarnation: u32,
     id: PeerRequestId,
     pub(crate) client_id: Arc<str>,
     pub(crate) to: usize,
@@ -71,6 +72,27 @@ enum Cut {
 
 const CUTS: [(u32, Cut); 3] =
     [(2, Cut::Partition), (1, Cut::Unreachable), (1, Cut::DeadConnections)];
+
+/// A request that a scripted fault keeps for later.
+enum KeptRequest {
+    Held(HeldRequest),
+    Copy { peer: PeerRequest, request: Box<Request>, at_us: u64 },
+}
+
+/// Adds the scripted fault of a message to the story.
+fn note_fault(
+    scheduler: &mut Scheduler<'_>,
+    action: Option<Action>,
+    api: &str,
+    partitions: impl Fn() -> Vec<TopicPartition>,
+    to: usize,
+) {
+    let Some(action) = action else { return };
+    scheduler.trace.fault(scheduler.now_us, || match partition_list(&partitions()).as_str() {
+        "" => action.message_story(&format!("{api} to b{to}")),
+        partitions => action.message_story(&format!("{api} for {partitions}")),
+    });
+}
 
 /// The connections between brokers. Each one carries a single request.
 #[derive(Clone, Debug)]
@@ -130,14 +152,14 @@ impl PeerNetwork {
             || self.unreachable_until_us.get(&(from, to)) == Some(&u64::MAX)
     }
 
-    /// Sends a request. Returns it if a scripted fault holds it.
+    /// Sends a request. Returns it if a scripted fault holds or duplicates it.
     fn send(
         &mut self,
         scheduler: &mut Scheduler<'_>,
         peer: PeerRequest,
         version: i16,
         request: Box<Request>,
-    ) -> Option<HeldRequest> {
+    ) -> Option<KeptRequest> {
         let PeerRequest { from, incarnation, id, to, generation, .. } = peer;
         let latency_us = scheduler.choices.between(Label::Latency, 50, 1_000);
         let markers = matches!(&*request, Request::WriteTxnMarkers(_));
@@ -159,19 +181,15 @@ impl PeerNetwork {
         let timeout_us = if is_silent { SILENT_TIMEOUT_US } else { PEER_TIMEOUT_US };
         scheduler.queue.push(scheduler.now_us + timeout_us, ScheduledEvent::PeerTimeout { conn });
         let api = api_name(&request);
-        let scripted = scheduler.scripted_faults.request(&format!("peer {api}"), from as ClientId);
+        let scripted =
+            scheduler.scripted_faults.request(&format!("peer {api}"), from as ClientId, &request);
+        note_fault(scheduler, scripted, api, || partitions_of(&request), to);
         let mut delay =
             if let Some(Action { fault: Fault::DelayRequest, us, .. }) = scripted { us } else { 0 };
         let is_held = is_fault(scripted, Fault::HoldRequest);
-        if is_held
-            || is_fault(scripted, Fault::LoseRequest)
-            || is_dead
-            || self
-                .unreachable_until_us
-                .get(&(from, to))
-                .is_some_and(|until| *until > scheduler.now_us)
-            || self.is_cut(scheduler, from, to)
-        {
+        let is_unreachable = self.unreachable_until_us.get(&(from, to)) > Some(&scheduler.now_us);
+        let is_lost = is_fault(scripted, Fault::LoseRequest) || is_dead || is_unreachable;
+        if is_held || is_lost || self.is_cut(scheduler, from, to) {
             let now_us = scheduler.now_us;
             scheduler.trace.update_timeline(|timeline| {
                 timeline.broker_request(now_us, from, to, conn, &request, None);
@@ -179,7 +197,7 @@ impl PeerNetwork {
             if is_held {
                 let route = HeldRoute::Peer(self.requests[&conn].clone());
                 let key = RequestKey { conn, corr: 0 };
-                return Some(HeldRequest { route, key, version, request });
+                return Some(KeptRequest::Held(HeldRequest { route, key, version, request }));
             }
             return None;
         }
@@ -196,9 +214,18 @@ impl PeerNetwork {
         scheduler.trace.update_timeline(|timeline| {
             timeline.broker_request(scheduler.now_us, from, to, conn, &request, Some(at));
         });
-        let corr = 0;
-        scheduler.queue.push(at, ScheduledEvent::RequestArrives { conn, corr, version, request });
-        None
+        let copy =
+            scripted.filter(|action| action.fault == Fault::DuplicateRequest).map(|action| {
+                KeptRequest::Copy {
+                    peer: self.requests[&conn].clone(),
+                    request: request.clone(),
+                    at_us: at + action.us + 1,
+                }
+            });
+        scheduler
+            .queue
+            .push(at, ScheduledEvent::RequestArrives { conn, corr: 0, version, request });
+        copy
     }
 
     /// Opens a connection for a request whose sender no longer waits for the response.
@@ -270,8 +297,12 @@ impl PeerNetwork {
         response: &Response,
     ) {
         let Some(peer) = self.requests.get(&conn).cloned() else { return };
-        let scripted =
-            scheduler.scripted_faults.response(&format!("peer {api}"), peer.from as ClientId);
+        let scripted = scheduler.scripted_faults.response(
+            &format!("peer {api}"),
+            peer.from as ClientId,
+            response,
+        );
+        note_fault(scheduler, scripted, api, || partitions_in_response(response), peer.to);
         let delay_us = match scripted {
             Some(Action { fault: Fault::DelayResponse, us, .. }) => us,
             _ => 0,
@@ -387,8 +418,12 @@ impl Env {
         let held = self.with_cluster(|cluster, scheduler| {
             cluster.peers.send(scheduler, peer, version, request)
         });
-        if let Some(held) = held {
-            self.hold(held);
+        match held {
+            Some(KeptRequest::Held(held)) => self.hold(held),
+            Some(KeptRequest::Copy { peer, request, at_us }) => {
+                self.deliver_copy(peer, version, request, at_us);
+            }
+            None => {}
         }
     }
 

@@ -6,6 +6,8 @@ pub(super) struct Entry {
     pub(super) protection: &'static str,
     counterexample: &'static str,
     protected: &'static str,
+    /// The corresponding faults, if the protected workload lacks a trigger of the counterexample.
+    protected_faults: Option<&'static str>,
 }
 
 macro_rules! entry {
@@ -13,6 +15,7 @@ macro_rules! entry {
         Entry {
             name: $name,
             protection: $protection,
+            protected_faults: None,
             counterexample: include_str!(concat!(
                 "../../../../scenarios/catalogue/",
                 $name,
@@ -48,7 +51,12 @@ pub(super) const ENTRIES: [Entry; 21] = [
     entry!("retry-topic-reorders-key", "a retry in place"),
     entry!("dead-letter-outside-transaction", "the dead letter in the transaction"),
     entry!("parallel-workers-commit-ahead", "a commit of the lowest unfinished offset"),
-    entry!("share-consumer-repeats-output", "an idempotent side effect"),
+    Entry {
+        protected_faults: Some(
+            "[[fault]]\nat = { step = 'side-effect' }\ndo = 'crash-client billing'",
+        ),
+        ..entry!("share-consumer-repeats-output", "an idempotent side effect")
+    },
 ];
 
 impl Entry {
@@ -57,8 +65,9 @@ impl Entry {
         if !is_protected {
             return self.counterexample.to_owned();
         }
-        let faults = self.counterexample.find("[[fault]]").unwrap_or(self.counterexample.len());
-        format!("{}\n[search]\n\n{}", self.protected, &self.counterexample[faults..])
+        let start = self.counterexample.find("[[fault]]").unwrap_or(self.counterexample.len());
+        let faults = self.protected_faults.unwrap_or(&self.counterexample[start..]);
+        format!("{}\n[search]\n\n{faults}", self.protected)
     }
 
     /// Returns the sentences that describe the faults.

@@ -128,7 +128,7 @@ pub(super) fn scenario_text(
     let mut draft = Draft { table: original.clone(), steps, failure };
     let marks = draft.take_array("marks");
     let checks = draft.take_array("check");
-    for key in ["steps", "expect", "counts", "found"] {
+    for key in ["steps", "expect", "counts", "found", "oracle"] {
         draft.table.remove(key);
     }
     if let Some(Value::String(title)) = draft.table.get_mut("title")

@@ -80,7 +80,7 @@ impl PlayServer {
         if !address.ip().is_loopback() {
             return Err(PlayError::NotLoopback(address));
         }
-        let mut session = Session::with_broker(scenario, profile)?;
+        let mut session = Session::new(scenario.as_deref(), profile)?;
         session.run_housekeeping();
         let failed = |source| PlayError::Listen { address, source };
         let listener = TcpListener::bind(address).map_err(failed)?;
@@ -135,6 +135,7 @@ fn route(
             session.run_housekeeping();
         }
         ("POST", "/open") => *session = Session::of_menu(&request.body, profile)?,
+        ("POST", "/undo") => session.undo()?,
         ("POST", "/rewind") => {
             let invalid = |_| PlayError::Step("expected the number of steps to keep".to_owned());
             session.rewind(request.body.parse().map_err(invalid)?)?;

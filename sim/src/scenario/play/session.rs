@@ -9,7 +9,7 @@ use super::{BUILT_IN, PlayError, save};
 use crate::faults::{Action, Fault};
 use crate::marks;
 use crate::scenario::step::Step;
-use crate::scenario::{Scenario, step, text_with_broker};
+use crate::scenario::{Scenario, ScenarioError, step};
 use crate::trace::Trace;
 use crate::world::run::{RunFailure, panic_message};
 use crate::world::{BrokerProfile, World};
@@ -19,8 +19,9 @@ const MAX_STEPS: usize = 2_000;
 
 /// A session. Coverage marks are counted per thread, so a thread can have only one at a time.
 pub(super) struct Session {
-    /// The text of the scenario, or `None` for the built-in one.
-    source: Option<String>,
+    /// The scenario as one run, with its defaults stated.
+    source: String,
+    is_built_in: bool,
     scenario: Scenario,
     steps: Vec<Step>,
     /// The indexes of the steps that the session took by itself.
@@ -47,38 +48,54 @@ fn replay(scenario: &Scenario, steps: &[Step]) -> Result<World, PlayError> {
     Ok(world)
 }
 
+/// Returns the text of a scenario without the keys that repeat its run, and with its start and its broker.
+fn single_run(text: &str, profile: Option<BrokerProfile>) -> Result<String, PlayError> {
+    let invalid = |error: ScenarioError| PlayError::Scenario(error.to_string());
+    let original = Scenario::parse(text).map_err(invalid)?;
+    if original.is_generated() {
+        return Err(PlayError::Generated);
+    }
+    let mut file: toml::Table = text.parse().expect("a scenario is a TOML table");
+    original.state_defaults_in(&mut file);
+    profile.inspect(|profile| profile.select_in(&mut file));
+    file.retain(|key, _| !["runs", "min_reached", "expect_on_server"].contains(&key));
+    let faults = file.get_mut("fault").and_then(toml::Value::as_array_mut).into_iter().flatten();
+    faults.filter_map(toml::Value::as_table_mut).for_each(|fault| _ = fault.remove("within"));
+    Ok(file.to_string())
+}
+
 impl Session {
-    /// Starts a session at the end of the scenario's steps, if it has any.
-    pub(super) fn new(source: Option<String>) -> Result<Self, PlayError> {
-        let scenario = Scenario::parse(source.as_deref().unwrap_or(BUILT_IN))
-            .map_err(|error| PlayError::Scenario(error.to_string()))?;
-        if scenario.is_explored() || scenario.recorded.is_some() {
-            return Err(PlayError::Generated);
-        }
+    /// Starts a session at the end of the scenario's steps, if it has any. Without a source, it has the
+    /// built-in world. The brokers have the profile, if there is one.
+    pub(super) fn new(
+        source: Option<&str>,
+        profile: Option<BrokerProfile>,
+    ) -> Result<Self, PlayError> {
+        let is_built_in = source.is_none();
+        let source = single_run(source.unwrap_or(BUILT_IN), profile)?;
+        let scenario =
+            Scenario::parse(&source).map_err(|error| PlayError::Scenario(error.to_string()))?;
         let steps = scenario.steps().to_vec();
-        let world = replay(&scenario, &steps)?;
+        replay(&scenario, &steps)?;
         let mut session = Self {
             source,
+            is_built_in,
+            world: replay(&scenario, &[])?,
             scenario,
-            steps,
-            world,
+            steps: Vec::new(),
             automatic: Vec::new(),
             selection: String::new(),
             last_step_panicked: false,
             failure: None,
         };
+        for step in steps {
+            if session.next_housekeeping().as_ref() == Some(&step) {
+                session.automatic.push(session.steps.len());
+            }
+            session.apply(step)?;
+        }
         session.check();
         Ok(session)
-    }
-
-    /// Like [`Self::new`], but the brokers have this profile, if there is one.
-    pub(super) fn with_broker(
-        source: Option<String>,
-        profile: Option<BrokerProfile>,
-    ) -> Result<Self, PlayError> {
-        let Some(profile) = profile else { return Self::new(source) };
-        let text = text_with_broker(source.as_deref().unwrap_or(BUILT_IN), profile);
-        Self::new(Some(text.map_err(|error| PlayError::Scenario(error.to_string()))?))
     }
 
     pub(super) fn broker(&self) -> String {
@@ -96,7 +113,7 @@ impl Session {
             return Err(PlayError::Scenario(format!("the catalogue has no entry {name:?}")));
         }
         let source = entry.map(|entry| entry.scenario(name != selection));
-        let mut session = Self::with_broker(source, profile)?;
+        let mut session = Self::new(source.as_deref(), profile)?;
         selection.clone_into(&mut session.selection);
         session.run_housekeeping();
         Ok(session)
@@ -108,23 +125,31 @@ impl Session {
         const STEPS_MAX: usize = 300;
         let before = self.steps.len();
         while self.steps.len() < before + STEPS_MAX && !self.last_step_panicked {
-            let is_starting = before == 0 && !self.world.serves_every_partition();
-            let step = match self.world.next_housekeeping(is_starting) {
-                Some(message) => Step::Deliver(message),
-                None if is_starting => Step::Fault {
-                    action: Action { us: 5_000, ..Action::of(Fault::AdvanceClock) },
-                    target: String::new(),
-                },
-                None => break,
-            };
+            let Some(step) = self.next_housekeeping() else { break };
             if self.apply(step).is_err() {
                 break;
             }
+            self.automatic.push(self.steps.len() - 1);
         }
         if self.steps.len() > before {
-            self.automatic.extend(before..self.steps.len());
             self.check();
         }
+    }
+
+    fn next_housekeeping(&self) -> Option<Step> {
+        let is_starting =
+            self.steps.len() == self.automatic.len() && !self.world.serves_every_partition();
+        let wait = Step::Fault {
+            action: Action { us: 5_000, ..Action::of(Fault::AdvanceClock) },
+            target: String::new(),
+        };
+        self.world.next_housekeeping(is_starting).map(Step::Deliver).or(is_starting.then_some(wait))
+    }
+
+    /// Undoes the user's last step.
+    pub(super) fn undo(&mut self) -> Result<(), PlayError> {
+        let kept = self.chosen_steps().count().checked_sub(1);
+        self.rewind(kept.ok_or_else(|| PlayError::Step("there is no step to undo".to_owned()))?)
     }
 
     /// Returns the indexes of the user's steps.
@@ -204,11 +229,11 @@ impl Session {
             "selection": self.selection,
             "title": self.scenario.title,
             "broker": self.broker(),
-            "is_built_in": self.source.is_none(),
+            "is_built_in": self.is_built_in,
             "steps": self.chosen_steps().map(|at| self.steps[at].to_string()).collect::<Vec<_>>(),
             "failures": failures,
             "has_failed": self.past_failure().is_some(),
-            "waiting_faults": self.world.env.scripted_faults.waiting().collect::<Vec<_>>(),
+            "waiting_faults": Vec::from_iter(self.world.env.scripted_faults.waiting().map(|text| self.scenario.names().apply(text))),
             "world": self.world.view(),
         })
     }
@@ -218,14 +243,16 @@ impl Session {
         let mut timeline = self.world.timeline_so_far(is_condensed);
         timeline.title.clone_from(&self.scenario.title);
         if let Some(failure) = self.past_failure() {
-            timeline.add_violation(failure.found_by(), failure.to_string());
+            timeline.add_violation(failure.name(), failure.to_string());
         }
+        timeline.is_unfinished = true;
         verdict_page::render(&timeline)
     }
 
     /// Returns a scenario that replays the session.
     pub(super) fn save(&self) -> Result<String, PlayError> {
-        let source = self.source.as_deref().unwrap_or(BUILT_IN);
-        marks::without_counting(|| save::scenario_text(source, &self.steps, self.failure.as_ref()))
+        marks::without_counting(|| {
+            save::scenario_text(&self.source, &self.steps, self.failure.as_ref())
+        })
     }
 }

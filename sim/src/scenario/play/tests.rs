@@ -21,12 +21,12 @@ fn take(mut session: Session, steps: &[&str]) -> Session {
 
 /// Plays the built-in world, in which `t1` has written record 1 in an open transaction.
 fn play(steps: &[&str]) -> Session {
-    take(Session::new(None).expect("the built-in scenario is valid"), steps)
+    take(Session::new(None, None).expect("the built-in scenario is valid"), steps)
 }
 
 fn play_scenario(body: &str, steps: &[&str]) -> Session {
     let source = format!("title = \"test\"\n{body}");
-    take(Session::new(Some(source)).expect("the scenario is valid"), steps)
+    take(Session::new(Some(&source), None).expect("the scenario is valid"), steps)
 }
 
 fn world(session: &Session) -> Value {
@@ -181,7 +181,7 @@ fn saved_run_lists_its_steps_and_replays() {
 fn saved_run_continues_where_it_ended() {
     let session = play(&["t1: commit", "lose-request t1 EndTxn request #1"]);
     let (state, text) = (world(&session), session.save().expect("the run is saved"));
-    assert_eq!(world(&Session::new(Some(text)).expect("the saved run is valid")), state);
+    assert_eq!(world(&Session::new(Some(&text), None).expect("the saved run is valid")), state);
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn bucket_writes_are_messages() {
 
 #[test]
 fn generated_world_is_rejected() {
-    let error = Session::new(Some("title = \"\"\nexplored = true\nseed = 1".to_owned())).err();
+    let error = Session::new(Some("title = \"\"\nexplored = true\nseed = 1"), None).err();
     assert!(matches!(error, Some(super::PlayError::Generated)), "{error:?}");
 }
 
@@ -297,7 +297,8 @@ fn offered_steps(world: &Value) -> Vec<String> {
 /// Takes random steps. The broker is correct, so a violation would be a false alarm.
 fn walk(body: &str, seed: u64) {
     let source = format!("title = \"test\"\n{body}");
-    let scenario = Scenario::parse(&source).expect("the scenario is valid");
+    let scenario =
+        Scenario::parse(&format!("steps = []\n{source}")).expect("the scenario is valid");
     let mut world = scenario.world(Trace::quiet()).expect("the world is built");
     crate::scenario::step::start(&mut world, &[]).expect("there are no steps");
     let mut taken = Vec::new();
@@ -358,4 +359,59 @@ fn broker_flag_applies_to_the_entries_of_the_menu() {
     let state = Session::of_menu("torn-transaction", server).unwrap().state();
     assert_eq!(state["broker"], "server");
     assert_eq!(state["failures"].to_string(), "[]");
+}
+
+#[test]
+fn every_entry_of_the_menu_fires_its_faults_and_can_be_saved() {
+    for entry in &super::catalogue::ENTRIES {
+        for selection in [entry.name.to_owned(), format!("{} protected", entry.name)] {
+            let mut session = Session::of_menu(&selection, None).unwrap();
+            for _ in 0..session.state()["waiting_faults"].as_array().unwrap().len() {
+                // One step can fire several faults.
+                let _ = session.step("next-fault");
+            }
+            assert_eq!(session.state()["waiting_faults"], json!([]), "{selection}");
+            session.save().unwrap_or_else(|error| panic!("{selection}: {error}"));
+        }
+    }
+}
+
+#[test]
+fn broker_of_the_command_line_keeps_the_guide() {
+    let state = Session::new(None, Some(crate::world::BrokerProfile::Server)).unwrap().state();
+    assert_eq!((&state["is_built_in"], &state["broker"]), (&json!(true), &json!("server")));
+}
+
+#[test]
+fn delayed_request_of_a_classic_producer_arrives() {
+    let steps = [
+        "t1: begin",
+        "t1: send p0",
+        "advance-clock 100",
+        "t1: abort",
+        "delay-request t1 EndTxn request #1 by 15000",
+        "advance-clock 1200",
+        "t1: begin",
+        "t1: send p0",
+        "advance-clock 100",
+        "deliver t1 EndTxn request #1",
+        "advance-clock 100",
+    ];
+    let session = play_scenario(&PRODUCER.replace("v2", "classic"), &steps);
+    assert_eq!(log(&session), ["aborted", "abort-marker", "aborted", "abort-marker"]);
+}
+
+#[test]
+fn reopened_run_lists_only_the_steps_of_the_user() {
+    let mut session = Session::of_menu("late-marker", None).unwrap();
+    for _ in 0..3 {
+        session.step("advance-clock 1").unwrap();
+        session.run_housekeeping();
+    }
+    let saved = session.save().unwrap();
+    assert!(Scenario::parse(&saved).unwrap().steps().len() > 3);
+    assert_eq!(
+        Session::new(Some(&saved), None).unwrap().state()["steps"],
+        session.state()["steps"]
+    );
 }

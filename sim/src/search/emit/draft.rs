@@ -9,7 +9,8 @@ use crate::scenario::{Scenario, text};
 /// The keys that the search for a situation writes.
 const SITUATION_KEYS: [&str; 4] = ["marks", "oracle", "runs", "min_reached"];
 /// The keys without which a correct broker could fail the run, or which select another code path.
-const KEPT_KEYS: [&str; 15] = [
+const KEPT_KEYS: [&str; 16] = [
+    "start",
     "kind",
     "name",
     "id",

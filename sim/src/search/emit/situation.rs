@@ -220,7 +220,7 @@ impl Measurement {
 fn ordinary_workload(file: &Table) -> Table {
     let mut ordinary: Table = ORDINARY.parse().expect("the text is valid");
     let mut cluster = file.get("cluster").and_then(Value::as_table).cloned().unwrap_or_default();
-    cluster.retain(|key, _| ["bucket", "brokers", "broker", "low_latency"].contains(&key));
+    cluster.retain(|key, _| ["bucket", "brokers", "broker", "low_latency", "start"].contains(&key));
     ordinary.extend([("title".to_owned(), "".into()), ("cluster".to_owned(), cluster.into())]);
     ordinary
 }

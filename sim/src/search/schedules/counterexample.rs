@@ -73,6 +73,12 @@ pub struct Counterexample {
 }
 
 impl Counterexample {
+    /// Returns the story of the failing run.
+    #[must_use]
+    pub fn story(&self) -> Option<String> {
+        Scenario::parse(&self.scenario).ok()?.run(Trace::quiet().with_timeline()).story
+    }
+
     /// Returns the settings of services without which the same faults do no harm, as a sentence.
     #[must_use]
     pub fn likely_mistake(&self) -> Option<String> {

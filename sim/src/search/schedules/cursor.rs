@@ -194,7 +194,7 @@ impl Cursor {
             }
             remark(
                 RemarkKind::BehaviourOfKafka,
-                &format!("O{}: {}", violation.oracle, violation.summary()),
+                &format!("[{}] {}", violation.oracle_name(), violation.summary()),
             );
         }
         if let Some(text) = &evaluation.late_output {

@@ -130,6 +130,7 @@ pub type Observer<'a> = &'a (dyn Fn(f64) -> bool + Sync);
 pub struct Search {
     /// The file without its expectations for one particular run.
     table: toml::Table,
+    start_note: Option<&'static str>,
     scenario: Scenario,
     /// The bound on the number of faults, if the file or the caller has set one.
     pub faults: Option<u8>,
@@ -190,17 +191,10 @@ impl Search {
         let mut ignored = KEYS_OF_ONE_RUN.to_vec();
         ignored.retain(|key| table.remove(*key).is_some());
         table.entry("search").or_insert_with(|| toml::Table::new().into());
-        // Search what the server does, unless the file's faults were written for separate syncs.
-        if !table.contains_key("fault") {
-            let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
-            if let Some(cluster) = cluster.as_table_mut() {
-                if !cluster.contains_key("broker") {
-                    cluster.entry("low_latency").or_insert(true.into());
-                }
-                if original.has_services() {
-                    cluster.entry("skip_idle_requests").or_insert(true.into());
-                }
-            }
+        original.state_defaults_in(&mut table);
+        if original.has_services() && !table.contains_key("fault") {
+            let cluster = table["cluster"].as_table_mut().expect("it states the broker");
+            cluster.entry("skip_idle_requests").or_insert(true.into());
         }
         let scenario = Scenario::parse(&table.to_string())?;
         let run = scenario.run(Trace::quiet());
@@ -215,11 +209,21 @@ impl Search {
             faults,
             kinds,
             ignored,
+            start_note: original.start_note(),
             jobs: 1,
             is_unreduced: false,
             tries_every_ending: false,
             only_faults: None,
         })
+    }
+
+    /// Returns the lines of the report that describe the start and the placement of a cluster.
+    #[must_use]
+    pub fn cluster_notes(&self) -> Vec<String> {
+        let run =
+            self.scenario.is_clustered().then(|| self.scenario.run(Trace::quiet().with_timeline()));
+        let placement = run.and_then(|run| run.placement).map(|text| format!("placement: {text}"));
+        self.start_note.map(str::to_owned).into_iter().chain(placement).collect()
     }
 
     /// Searches a broker that has the protections of `verdict serve`, whatever the file says.

@@ -12,6 +12,7 @@ fn exhaust(search: &Search, faults: u8) -> SearchReport {
 }
 
 const ABORT_THEN_COMMIT: &str = "begin, send p0, abort, begin, send p0, send p1, commit";
+const LOW_LATENCY: &str = "[cluster]\nlow_latency = true";
 const ONLY_LATE: &str = "[search]\nkinds = ['late']";
 
 #[test]
@@ -27,7 +28,9 @@ fn late_abort_tears_a_classic_transaction() {
 #[test]
 fn counterexample_shows_its_violation_although_the_broker_writes_more() {
     let found =
-        exhaust(&search("classic", ABORT_THEN_COMMIT, ONLY_LATE), 1).counterexample.unwrap();
+        exhaust(&search("classic", ABORT_THEN_COMMIT, &format!("{ONLY_LATE}\n{LOW_LATENCY}")), 1)
+            .counterexample
+            .unwrap();
     let changed = found.scenario.replace("[cluster]\n", "[cluster]\nlate_groups = true\n");
     let failure = Scenario::parse(&changed).unwrap().run(Trace::quiet()).failure;
     assert_eq!(failure.map(|failure| failure.kind()), Some(found.failure.kind()), "{changed}");
@@ -132,7 +135,7 @@ fn healthy_producer_is_never_told_to_retry() {
     for cluster in [
         "low_latency = true",
         "low_latency = false\nproperties = { 'sim.held.requests' = 1 }",
-        "brokers = 3\nbucket = true",
+        "low_latency = true\nbrokers = 3\nbucket = true",
     ] {
         for kind in ["classic", "v2"] {
             let search = search(kind, ops, &format!("[cluster]\n{cluster}"));
@@ -158,7 +161,8 @@ fn healthy_producer_is_never_told_to_retry() {
 #[test]
 fn transaction_needs_two_journal_syncs() {
     let syncs = |transactions: usize| {
-        let search = search("v2", &vec!["begin, send p0, commit"; transactions].join(", "), "");
+        let search =
+            search("v2", &vec!["begin, send p0, commit"; transactions].join(", "), LOW_LATENCY);
         let mut world = search.scenario.world(Trace::quiet()).unwrap();
         world.scripted_faults().log_events();
         world.run();

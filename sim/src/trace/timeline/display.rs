@@ -2,7 +2,7 @@
 
 use core::fmt::Write as _;
 
-use verdict_core::wire::{Request, Response, api_range, code_of};
+use verdict_core::wire::{Request, Response, api_range, code_name, code_of};
 
 use crate::history::{BatchKind, Event};
 
@@ -34,6 +34,14 @@ pub(crate) fn response_hash_inputs(response: &Response) -> (i16, i64) {
         _ => 0,
     };
     (code_of(response), number)
+}
+
+/// Returns `ok`, or the name of the first error in a response.
+pub(crate) fn code_text(response: &Response) -> String {
+    match code_of(response) {
+        0 => "ok".to_owned(),
+        code => code_name(code),
+    }
 }
 
 /// Formats a history event as a trace line.

@@ -42,6 +42,7 @@ const fn ended(commit: bool) -> &'static str {
 impl TimelineBuilder {
     /// Adds a history event of a client.
     pub(crate) fn event(&mut self, now_us: u64, client: ClientId, event: &Event) {
+        self.story.event(now_us, client, self.observers.contains(&client), event);
         let (text, is_minor) = match event {
             // Already shown by the request.
             &Event::Sent { app, txn, .. } => {

@@ -95,6 +95,17 @@ fn produce_label(produce: &ProduceRequest, txn_index: &TransactionIndex) -> Stri
     all.join("; ")
 }
 
+/// Returns the records in a Produce request.
+pub(crate) fn records_of(request: &Request) -> Vec<u64> {
+    let Request::Produce(produce) = request else { return Vec::new() };
+    let partitions = produce.topics.iter().flat_map(|topic| &topic.partitions);
+    let batches = partitions.filter_map(|(_, records)| match records {
+        ValidatedRecords::Batch(batch) => Some(batch),
+        _ => None,
+    });
+    batches.flat_map(apps_of).collect()
+}
+
 fn apps_of(batch: &CheckedBatch) -> Vec<u64> {
     let batches = parse_batches(batch.bytes().clone()).unwrap_or_default();
     batches.into_iter().flat_map(|batch| batch.apps).collect()

@@ -9,6 +9,7 @@ pub(crate) mod display;
 mod events;
 pub(crate) mod labels;
 mod nodes;
+pub(crate) mod transactions;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
@@ -18,7 +19,9 @@ use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline}
 use self::bucket::BucketLane;
 use self::events::TransactionIndex;
 use self::nodes::ObservedBrokers;
-use crate::history::{ClientId, PartitionNumber};
+use super::story::Story;
+use crate::env::names::Names;
+use crate::history::{ClientId, PartitionNumber, TxnNumber};
 use crate::requests::RequestKey;
 
 /// One incarnation of a broker.
@@ -60,6 +63,13 @@ pub(crate) struct TimelineBuilder {
     txn_index: TransactionIndex,
     observed: ObservedBrokers,
     bucket: BucketLane,
+    /// The coordinator and the current transaction of each transactional ID.
+    coordinated: ChunkMap<String, (usize, Option<TxnNumber>)>,
+    /// The simulator's own clients.
+    observers: ChunkSet<ClientId>,
+    /// The connections of duplicated requests.
+    copies: ChunkSet<ConnId>,
+    pub(super) story: Story,
 }
 
 /// The name and description of a client.
@@ -71,6 +81,8 @@ pub(crate) struct ClientRole {
     pub(crate) description: &'static str,
     /// The transactional ID and its number in the history.
     pub(crate) id: Option<(String, u32)>,
+    /// Whether it is the auditor or one of the simulator's own readers.
+    pub(crate) is_observer: bool,
 }
 
 impl TimelineBuilder {
@@ -84,6 +96,7 @@ impl TimelineBuilder {
             let description = format!("{}; c{at} in the trace", role.description);
             self.clients[at] = self.timeline.lane(LaneKind::Client, name, &description);
             self.txn_index.ids.extend(role.id.clone());
+            self.observers.extend(role.is_observer.then_some(at as ClientId));
         }
         let lanes = (0..brokers)
             .map(|at| self.timeline.lane(LaneKind::Broker, format!("b{at}"), "a broker"))
@@ -111,6 +124,28 @@ impl TimelineBuilder {
     /// Adds an event to a broker's swimlane.
     pub(crate) fn broker(&mut self, now_us: u64, broker: usize, kind: StepKind, text: &str) {
         self.timeline.note(now_us, self.brokers[broker], kind, text);
+        match kind {
+            StepKind::Crash => self.story.broker_crash(now_us, broker),
+            StepKind::Fault => self.story.fault(now_us, format!("b{broker} {text}")),
+            StepKind::Ready => self.story.note(now_us, &format!("b{broker}"), "is running again"),
+            _ => {}
+        }
+    }
+
+    /// Adds the end of a broker's clean shutdown.
+    pub(crate) fn broker_stop(&mut self, now_us: u64, broker: usize) {
+        self.timeline.note(now_us, self.brokers[broker], StepKind::Crash, "has shut down");
+        self.story.note(now_us, &format!("b{broker}"), "has shut down");
+    }
+
+    /// Ends the story. Later events belong to the simulator's own checks.
+    pub(crate) fn end_story(&mut self) {
+        self.story.end(self.observed.log_ends());
+    }
+
+    /// Returns the placement, if there are several brokers, and the story.
+    pub(crate) fn story_text(&mut self, names: &Names) -> (Option<String>, String) {
+        (self.story.placement(names), self.story.text(names, self.observed.log_ends()))
     }
 
     /// Adds a routine event, marked as minor, to a broker's swimlane.
@@ -123,6 +158,12 @@ impl TimelineBuilder {
     pub(crate) fn client(&mut self, now_us: u64, client: ClientId, kind: StepKind, text: &str) {
         if kind == StepKind::Crash {
             self.crashed.insert(client);
+            self.story.end_calls(client);
+        }
+        match kind {
+            StepKind::Fault => self.story.fault(now_us, format!("c{client} {text}")),
+            StepKind::Ready => {}
+            _ => self.story.note(now_us, &format!("c{client}"), text),
         }
         self.timeline.note(now_us, self.clients[usize::from(client)], kind, text);
     }
@@ -137,10 +178,43 @@ impl TimelineBuilder {
         request: &Request,
         arrives_us: Option<u64>,
     ) {
-        let RequestKey { conn, corr } = key;
         if self.crashed.remove(&client) {
             self.client(now_us, client, StepKind::Ready, "has restarted");
         }
+        if !self.observers.contains(&client) {
+            self.story.request(now_us, client, key, request);
+        }
+        self.add_client_request(now_us, client, key, broker, request, arrives_us);
+    }
+
+    pub(crate) fn is_copy(&self, key: RequestKey) -> bool {
+        self.copies.contains(&key.conn)
+    }
+
+    /// Adds a request that is no call of its client, because the network has duplicated it.
+    pub(crate) fn client_request_copy(
+        &mut self,
+        now_us: u64,
+        client: ClientId,
+        key: RequestKey,
+        broker: usize,
+        request: &Request,
+        arrives_us: Option<u64>,
+    ) {
+        self.copies.insert(key.conn);
+        self.add_client_request(now_us, client, key, broker, request, arrives_us);
+    }
+
+    fn add_client_request(
+        &mut self,
+        now_us: u64,
+        client: ClientId,
+        key: RequestKey,
+        broker: usize,
+        request: &Request,
+        arrives_us: Option<u64>,
+    ) {
+        let RequestKey { conn, corr } = key;
         let from = self.clients[usize::from(client)];
         let label = labels::request_label(request, &self.txn_index, client);
         self.add_message(
@@ -302,7 +376,14 @@ impl TimelineBuilder {
         for &step in in_flight.filter_map(|message| self.messages.get(&message)) {
             timeline.steps[step].text.push_str(" (in flight)");
             // The arrow ends below the last row.
-            timeline.arrive(step, now_us + 1);
+            let was_held = timeline.steps[step]
+                .trip
+                .is_some_and(|trip| !matches!(trip.fate, DeliveryStatus::Arrived(_)));
+            if was_held || now_us > timeline.steps[step].at_us + LATE_US {
+                timeline.arrive_late(step, now_us + 1);
+            } else {
+                timeline.arrive(step, now_us + 1);
+            }
         }
         self.bucket.fold(&mut timeline);
         timeline

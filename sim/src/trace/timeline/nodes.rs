@@ -1,13 +1,13 @@
-//! Adds broker state to the timeline: transaction state changes and partition offsets.
+//! Adds the offsets of the partitions to the timeline.
 
 use verdict_collections::ChunkMap;
 use verdict_core::node::NodeView;
 use verdict_core::partition::Partition;
-use verdict_core::txn::{ListFilters, TxnState};
+use verdict_core::types::TopicPartition;
 use verdict_page::{LaneId, LaneKind, PartitionOffsets, StepKind, Timeline};
 
 use super::TimelineBuilder;
-use crate::history::{PartitionNumber, TxnNumber};
+use crate::history::PartitionNumber;
 use crate::requests::{SIDE_TOPIC, TOPIC};
 
 /// The last observed state of a partition.
@@ -18,8 +18,6 @@ struct ObservedPartition {
     last_stable: i64,
     end: i64,
     high_watermark: i64,
-    /// The first offset of each open transaction, by producer ID.
-    open: ChunkMap<i64, i64>,
 }
 
 /// The last observed state of the brokers.
@@ -27,14 +25,6 @@ struct ObservedPartition {
 pub(super) struct ObservedBrokers {
     /// The swimlane of each broker's transaction coordinator.
     coordinators: Vec<LaneId>,
-    /// The last observed incarnation of each broker.
-    incarnations: Vec<u32>,
-    /// The transaction states, by broker and transactional ID.
-    states: ChunkMap<(usize, String), TxnState>,
-    /// For each transactional ID, the number of the transaction that its state refers to.
-    numbers: ChunkMap<String, TxnNumber>,
-    /// For each producer ID, its coordinator's swimlane and its transactional ID.
-    owners: ChunkMap<i64, (LaneId, String)>,
     /// The partitions, by topic and index.
     partitions: ChunkMap<(String, i32), ObservedPartition>,
 }
@@ -45,11 +35,7 @@ impl ObservedBrokers {
         let about = "the transaction coordinator of b";
         let lanes = (0..brokers)
             .map(|at| timeline.lane(LaneKind::Coordinator, name(at), &format!("{about}{at}")));
-        let mut brokers_state = Self {
-            coordinators: lanes.collect(),
-            incarnations: vec![0; brokers],
-            ..Self::default()
-        };
+        let mut brokers_state = Self { coordinators: lanes.collect(), ..Self::default() };
         for part in 0..parts {
             brokers_state.add(timeline, TOPIC, part.into());
         }
@@ -68,86 +54,42 @@ impl ObservedBrokers {
         };
         self.partitions.insert((topic.to_owned(), number), observed);
     }
-}
 
-impl ObservedBrokers {
-    /// Returns the label of the current transaction of a transactional ID.
-    fn transaction_of(&self, id: &str) -> String {
-        let number = self.numbers.get(id);
-        number
-            .map_or_else(|| format!("the transaction of {id}"), |txn| format!("transaction {txn}"))
+    pub(super) fn coordinator(&self, broker: usize) -> LaneId {
+        self.coordinators[broker]
     }
-}
 
-/// Returns the label of a state, or `None` if the client's own entries already show it.
-const fn state_label(state: TxnState) -> Option<&'static str> {
-    match state {
-        TxnState::Ongoing => Some("is open"),
-        TxnState::PrepareCommit => Some("is decided: commit"),
-        TxnState::PrepareAbort => Some("is decided: abort"),
-        TxnState::CompleteCommit => Some("is committed in all partitions"),
-        TxnState::CompleteAbort => Some("is aborted in all partitions"),
-        _ => None,
+    pub(super) fn partition_lane(&self, partition: &TopicPartition) -> Option<LaneId> {
+        Some(self.partitions.get(&(partition.topic.as_str().to_owned(), partition.partition))?.lane)
+    }
+
+    /// Returns the log end offset of each partition of the main topic.
+    pub(super) fn log_ends(&self) -> Vec<i64> {
+        let own = self.partitions.iter().filter(|((topic, _), _)| topic == TOPIC);
+        own.map(|(_, observed)| observed.end).collect()
     }
 }
 
 impl TimelineBuilder {
     /// Observes a broker's state after it has handled an input.
-    pub(crate) fn observe(
-        &mut self,
-        now_us: u64,
-        broker: usize,
-        incarnation: u32,
-        view: NodeView<'_>,
-        wall_ms: i64,
-    ) {
-        if !view.is_serving() {
-            return;
-        }
-        // State that was loaded at startup is not a change.
-        let is_new =
-            core::mem::replace(&mut self.observed.incarnations[broker], incarnation) != incarnation;
-        for partition in view.partitions() {
-            self.observe_partition(now_us, partition, is_new);
-        }
-        let lane = self.observed.coordinators[broker];
-        // The listing fails while the coordinator is loading.
-        let Ok(listing) = view.txn().list(wall_ms, &ListFilters::default()) else { return };
-        for txn in listing.transactions {
-            let id = txn.transactional_id.to_string();
-            self.observed.owners.insert(txn.producer_id, (lane, id.clone()));
-            let before = self.observed.states.insert((broker, id.clone()), txn.state);
-            if before == Some(txn.state) || is_new {
-                continue;
-            }
-            let is_same_txn =
-                before == Some(TxnState::Ongoing) || before.is_some_and(TxnState::is_prepared);
-            if let Some(number) = self.txn_index.begun(&id)
-                && !is_same_txn
-            {
-                self.observed.numbers.insert(id.clone(), number);
-            }
-            if let Some(meaning) = state_label(txn.state) {
-                let text = format!("{} {meaning}", self.observed.transaction_of(&id));
-                let step = self.timeline.note(now_us, lane, StepKind::Note, text);
-                self.timeline.steps[step].detail = format!("state {}", txn.state.name());
-            }
+    pub(crate) fn observe(&mut self, now_us: u64, view: NodeView<'_>) {
+        if view.is_serving() {
+            view.partitions().for_each(|partition| self.observe_partition(now_us, partition));
         }
     }
 
-    fn observe_partition(&mut self, now_us: u64, partition: &Partition, is_new: bool) {
+    fn observe_partition(&mut self, now_us: u64, partition: &Partition) {
         let topic = partition.topic().topic.as_str();
         let number = partition.topic().partition;
         let key = (topic.to_owned(), number);
         let end = partition.log_end();
         let last_stable = partition.last_stable_offset();
-        let open = partition.producers().filter(|producer| producer.current_txn_start_offset >= 0);
-        let open: ChunkMap<i64, i64> = open
-            .map(|producer| (producer.producer_id, producer.current_txn_start_offset))
-            .collect();
         if !self.observed.partitions.contains_key(&key) {
             // A partition of an internal topic is shown once it has an open transaction.
-            if topic == SIDE_TOPIC || (topic != TOPIC && open.is_empty()) {
+            if topic == SIDE_TOPIC
+                || (topic != TOPIC
+                    && partition.producers().all(|it| it.current_txn_start_offset < 0))
+            {
                 return;
             }
             self.observed.add(&mut self.timeline, topic, number);
@@ -157,7 +99,6 @@ impl TimelineBuilder {
         if partition.leader_epoch() < observed.leader_epoch {
             return;
         }
-        let is_new = is_new || partition.leader_epoch() > observed.leader_epoch;
         if (end, last_stable) != (observed.end, observed.last_stable) {
             let lane = observed.lane;
             self.timeline.offsets.push(PartitionOffsets { at_us: now_us, lane, last_stable, end });
@@ -172,24 +113,7 @@ impl TimelineBuilder {
             );
             self.timeline.note(now_us, lane, StepKind::Fault, text);
         }
-        let before = core::mem::replace(&mut observed.open, open.clone());
         (observed.leader_epoch, observed.last_stable, observed.end) =
             (partition.leader_epoch(), last_stable, end);
-        if is_new {
-            return;
-        }
-        for (pid, first) in before.into_iter().filter(|(pid, _)| !open.contains_key(pid)) {
-            let is_aborted =
-                partition.aborted_in(first, end).iter().any(|txn| txn.producer_id == pid);
-            let decision = if is_aborted { "aborted" } else { "committed" };
-            let Some((from, id)) = self.observed.owners.get(&pid) else { continue };
-            let text =
-                format!("{} is {decision} in this partition", self.observed.transaction_of(id));
-            let step = self.timeline.send(now_us, *from, lane, StepKind::Marker, text);
-            self.timeline.steps[step].detail = format!(
-                "The marker ends the transaction that producer {pid} began at offset {first}."
-            );
-            self.timeline.arrive(step, now_us);
-        }
     }
 }

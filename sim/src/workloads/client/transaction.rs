@@ -92,6 +92,17 @@ pub(crate) struct TxnRequest {
     pub(crate) request: Request,
 }
 
+impl TxnRequest {
+    /// Makes an InitProducerId ask for two-phase commit (KIP-939).
+    pub(crate) const fn enable_two_phase(&mut self, keeps_transaction: bool) {
+        if let Request::InitProducerId(init) = &mut self.request {
+            init.enable2_pc = true;
+            init.keep_prepared_txn = keeps_transaction;
+            self.version = 6;
+        }
+    }
+}
+
 /// A batch for the main topic.
 pub(crate) struct NewBatch {
     pub(crate) txn: Option<TxnNumber>,

@@ -14,6 +14,7 @@ mod scripted;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -360,6 +361,8 @@ impl Producer {
         self.side_sequences.clear();
         self.last_ends = [None; 2];
         self.bump = false;
+        self.script.keeps_transaction = false;
+        self.script.commit_deadline = None;
         if self.liveness == LivenessCheck::NotRequested {
             self.forget_restarts_of_earlier_ops();
         }
@@ -455,6 +458,7 @@ impl Workload for Producer {
     }
 
     fn wake(&mut self, env: &mut Env) {
+        self.check_commit_deadline(env);
         if let Some(call) = self.session.wake(env) {
             self.on_deadline(env, call);
         }
@@ -553,6 +557,8 @@ impl Workload for Producer {
         self.ops.truncate(keep);
         self.is_init_pending &= keep > 0;
         self.script.values.clear();
+        self.script.commit_limits_us.clear();
+        self.script.commit_deadline = None;
         self.asleep_until_us = self.asleep_until_us.min(env.now_us);
         self.sleep_budget_us = Some(WIND_DOWN_SLEEP_US);
         self.done = false;
@@ -587,5 +593,9 @@ impl Workload for Producer {
 
     fn size(&self) -> usize {
         self.ops().len()
+    }
+
+    fn properties(&self) -> Vec<(&'static str, &'static str)> {
+        Vec::from_iter(self.script.is_two_phase.then_some(super::two_phase::PROPERTY))
     }
 }

@@ -105,6 +105,7 @@ fn check_kind(kind: ProducerKind, op: &ClientOp) -> Result<(), InvalidOpReason> 
         | Op::Flush
         | Op::Sleep { .. }
         | Op::Until { .. }
+        | Op::Wait(_)
         | Op::Die
         | Op::Marker { .. } => Ok(()),
     }
@@ -184,6 +185,7 @@ impl PlannedState {
             ClientOp::Flush
             | ClientOp::Sleep { .. }
             | ClientOp::Until { .. }
+            | ClientOp::Wait(_)
             | ClientOp::Describe => {}
         }
         Ok(())

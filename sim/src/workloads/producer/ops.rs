@@ -103,8 +103,16 @@ pub(crate) enum ClientOp {
     },
     /// Flushes, and stores the producer ID, the epoch and the open transaction outside the process.
     Save,
-    /// Continues the saved transaction without InitProducerId.
+    /// Continues the saved transaction. Only a two-phase producer sends InitProducerId for that.
     Resume,
+    /// Waits until the operation with this name has its result.
+    Wait(String),
+}
+
+impl ClientOp {
+    pub(crate) const fn only_waits(&self) -> bool {
+        matches!(self, Self::Sleep { .. } | Self::Until { .. } | Self::Wait(_))
+    }
 }
 
 /// The error for an invalid operation in a scenario. It holds the operation's text.
@@ -156,6 +164,7 @@ pub(crate) fn parse_op(text: &str) -> Result<ClientOp, OpError> {
         ["bump"] => ClientOp::Bump,
         ["save"] => ClientOp::Save,
         ["resume"] => ClientOp::Resume,
+        ["wait", name] => ClientOp::Wait((*name).to_owned()),
         ["plain", part] => ClientOp::Plain { part: number(part, "p")? },
         ["contradict"] => ClientOp::Contradict,
         ["add-bad", part] => ClientOp::AddBad { part: number(part, "p")? },
@@ -382,6 +391,7 @@ pub(super) fn op_text(op: &ClientOp) -> String {
         ClientOp::Bump => "bump".to_owned(),
         ClientOp::Save => "save".to_owned(),
         ClientOp::Resume => "resume".to_owned(),
+        ClientOp::Wait(ref name) => format!("wait {name}"),
         ClientOp::Send { part, count: 1 } => format!("send p{part}"),
         ClientOp::Send { part, count } => format!("send p{part} {count}"),
         ClientOp::Offsets { group, part } => format!("offsets g{group} p{part}"),

@@ -22,7 +22,10 @@ impl Producer {
         response: &Response,
     ) {
         match call.kind {
-            ProducerCall::Txn(call) => self.on_txn_success(env, &call, response),
+            ProducerCall::Txn(txn_call) => {
+                self.on_txn_success(env, &txn_call, response);
+                self.continue_kept(env, response);
+            }
             ProducerCall::FindGroup(group) => {
                 self.groups_found.insert(group);
             }

@@ -7,7 +7,9 @@ use super::{OpenTransaction, Producer};
 use crate::env::Env;
 use crate::env::client_library::ClientLibrary;
 use crate::history::{PartitionNumber, TxnNumber, is_tombstone, key_of};
+use crate::requests::ProducerIdAndEpoch;
 use crate::workloads::client::transaction::ProducerSession;
+use verdict_core::wire::Response;
 
 /// What an application stores in its checkpoint to continue a transaction after a restart.
 #[derive(Clone, Debug)]
@@ -35,6 +37,13 @@ pub(super) struct ScriptState {
     ops_at_restart: Option<usize>,
     pub(super) resumed: Option<TxnNumber>,
     saved: Option<SavedTransaction>,
+    pub(super) is_two_phase: bool,
+    /// Whether the next InitProducerId keeps the open transaction.
+    pub(super) keeps_transaction: bool,
+    /// The time limit of each `commit within`, by the length of the queue at that operation.
+    pub(super) commit_limits_us: BTreeMap<usize, u64>,
+    /// The length of the queue at the running `commit within`, and its deadline.
+    pub(super) commit_deadline: Option<(usize, u64)>,
 }
 
 /// The settings in which generated producers differ.
@@ -147,9 +156,32 @@ impl Producer {
         OpProgress::Next
     }
 
-    pub(super) fn resume(&mut self) -> OpProgress {
+    pub(crate) const fn use_two_phase_commit(&mut self) {
+        self.script.is_two_phase = true;
+    }
+
+    /// Continues the transaction that InitProducerId has kept. It can commit only if it is the saved one.
+    pub(super) fn continue_kept(&mut self, env: &Env, response: &Response) {
+        let (Response::InitProducerId(data), Some((_, id))) = (response, &self.writer.id) else {
+            return;
+        };
+        let (pid, epoch) = (data.ongoing_txn_producer_id, data.ongoing_txn_producer_epoch);
+        if !core::mem::take(&mut self.script.keeps_transaction) || pid < 0 {
+            return;
+        }
+        let txn = env.outside.txn_of(*id, ProducerIdAndEpoch::new(pid, epoch));
+        let failed = self.script.saved.as_ref().map(|saved| saved.open.txn) != txn;
+        self.script.resumed = txn;
+        self.open = txn.map(|txn| OpenTransaction { txn, touched: true, failed });
+    }
+
+    pub(super) fn resume(&mut self, env: &mut Env) -> OpProgress {
         if !self.session.is_idle() {
             return OpProgress::Wait;
+        }
+        if self.script.is_two_phase {
+            (self.skip, self.bump, self.script.keeps_transaction) = (false, false, true);
+            return self.begin_init(env);
         }
         let saved = self.script.saved.clone();
         // A fault may have ended the transaction before it was saved.

@@ -31,6 +31,7 @@ pub(super) enum OpProgress {
 impl Producer {
     pub(super) fn step(&mut self, env: &mut Env) {
         self.run_ops(env);
+        self.report_finished_ops(env);
         env.observations.leave_op();
         // A response may have made room for a batch that the limit of requests in flight held back.
         self.session.send_ready(env);
@@ -38,17 +39,22 @@ impl Producer {
 
     fn run_ops(&mut self, env: &mut Env) {
         loop {
+            if self.report_finished_ops(env) {
+                // The fault takes effect before the next operation.
+                return env.wake(self.client, env.now_us);
+            }
             if env.now_us < self.asleep_until_us || self.blocked(env) {
                 return;
             }
             env.observations.enter_op(OpKey { client: self.client, remaining: self.ops.len() });
+            self.set_commit_deadline(env);
             let Some(op) = self.ops.front().cloned() else {
                 if !self.session.is_idle() || !self.advance_liveness_check(env) {
                     return;
                 }
                 continue;
             };
-            if self.skip && op != ClientOp::Resume {
+            if self.skip && !matches!(op, ClientOp::Resume | ClientOp::Wait(_)) {
                 self.skip = !matches!(op, ClientOp::Commit | ClientOp::Abort);
                 self.ops.pop_front();
                 continue;
@@ -131,7 +137,8 @@ impl Producer {
             }
             ClientOp::Init => return self.begin_init(env),
             ClientOp::Save => return self.save(env),
-            ClientOp::Resume => return self.resume(),
+            ClientOp::Resume => return self.resume(env),
+            ClientOp::Wait(ref name) => return self.wait_for(env, name),
             ClientOp::Flush => return self.flush(env),
             _ => {}
         }
@@ -212,7 +219,7 @@ impl Producer {
     }
 
     /// Sends the first request of an `init`, and leaves the rest to a flush in its place.
-    fn begin_init(&mut self, env: &mut Env) -> OpProgress {
+    pub(super) fn begin_init(&mut self, env: &mut Env) -> OpProgress {
         self.ops[0] = ClientOp::Flush;
         self.writer.identity = None;
         self.open = None;
@@ -238,7 +245,11 @@ impl Producer {
             self.writer.identity = Some(ProducerIdAndEpoch::NONE);
             return env.wake(self.client, env.now_us);
         }
-        self.call(env, self.writer.init(self.timeout_ms, self.bump));
+        let mut next = self.writer.init(self.timeout_ms, self.bump);
+        if self.script.is_two_phase {
+            next.enable_two_phase(self.script.keeps_transaction);
+        }
+        self.call(env, next);
     }
 
     /// Starts the next epoch without a request, as an idempotent producer does (KIP-360).
@@ -256,6 +267,9 @@ impl Producer {
 
     fn begin_transaction(&mut self, env: &mut Env) -> OpProgress {
         let txn = self.writer.begin(env);
+        if let Some((_, id)) = self.writer.id.as_ref().filter(|_| self.script.is_two_phase) {
+            env.outside.begin(*id, self.writer.current(), txn);
+        }
         self.open = Some(OpenTransaction { txn, touched: false, failed: false });
         OpProgress::Next
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use verdict_core::batch;
 use verdict_core::cluster::{
     BucketAction, BucketOp, BucketTicket, ClusterInput, ClusterOutput, MetadataObserver,
-    ObjectVersion,
+    ObjectVersion, RequestCause,
 };
 use verdict_core::io::Input;
 use verdict_core::time::Timestamp;
@@ -88,6 +88,9 @@ impl Broker {
         while let Some(action) = self.bucket_queue.poll(queue_time(env)) {
             match action {
                 BucketAction::Send { request, op, cause } => {
+                    if cause == RequestCause::First && self.crashes_before_put(env, &op) {
+                        return;
+                    }
                     self.trace_line(env, || {
                         let is_seal = matches!(&op, BucketOp::Create { data, .. }
                             if MetadataObserver::is_seal(&batch::join(data)));
@@ -127,6 +130,8 @@ impl Broker {
     pub(super) fn cluster_output(&mut self, env: &mut Env, output: ClusterOutput) {
         let me = self.process();
         match output {
+            ClusterOutput::Confirm { changes, .. } if self.crashes_before_commit(env, &changes) => {
+            }
             ClusterOutput::Confirm { id, changes } => {
                 env.with_cluster(|cluster, scheduler| cluster.confirm(scheduler, me, id, changes));
             }

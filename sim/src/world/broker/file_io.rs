@@ -11,6 +11,7 @@ use crate::env::disk::{DiskFault, op_name, op_path};
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::holds::{DISK_HOLD_US, Held, ProtocolStep};
 use crate::faults::choices::{Choices, Label, owners};
+use crate::faults::scripted::FiredFault;
 use crate::faults::{Action, Fault};
 use crate::trace::{TraceEventKind, hash_bytes, mix};
 
@@ -60,20 +61,12 @@ impl Broker {
         let fired = env.scripted_faults.disk(name, path);
         let scripted = fired.map(|fired| fired.action);
         if let Some(fired) = fired {
-            match fired.action.fault {
-                Fault::DiskError => self.disk.pin(ticket, DiskFault::Io),
-                Fault::DiskFull => self.disk.pin(ticket, DiskFault::NoSpace),
-                Fault::Tear => {
-                    env.scripted_faults
-                        .set_effect(fired, tear(&mut op, fired.action.number as u64));
-                }
-                Fault::Stall => self.disk.stall(env.now_us, op.lane(), fired.action.us),
-                _ => {}
-            }
+            self.apply_scripted_fault(env, fired, ticket, &mut op);
         }
         if is_turn && core::mem::take(&mut self.has_new_decision) {
             self.maybe_disturb_shared_write(env, ticket, &mut op);
         }
+        self.follow_journal_write(env, ticket, &mut op);
         if self.uses_direct_io {
             self.pad_journal_write(&mut op);
         }
@@ -87,6 +80,29 @@ impl Broker {
         {
             // Crash after the operation completes on disk and before the node sees the result.
             self.crash_when_done = Some((ticket, restart_us));
+        }
+    }
+
+    fn apply_scripted_fault(
+        &mut self,
+        env: &mut Env,
+        fired: FiredFault,
+        ticket: Ticket,
+        op: &mut FileOp,
+    ) {
+        match fired.action.fault {
+            Fault::DiskError => self.disk.pin(ticket, DiskFault::Io),
+            Fault::DiskFull => self.disk.pin(ticket, DiskFault::NoSpace),
+            Fault::Tear => {
+                env.scripted_faults.set_effect(fired, tear(op, fired.action.number as u64));
+            }
+            Fault::Stall => {
+                env.trace.fault(env.now_us, || {
+                    fired.action.message_story(&format!("a file operation of b{}", self.index))
+                });
+                self.disk.stall(env.now_us, op.lane(), fired.action.us);
+            }
+            _ => {}
         }
     }
 
@@ -160,7 +176,7 @@ impl Broker {
 
 /// Truncates a journal write to its first `frames` frames. The length of a frame is at byte 4 and
 /// excludes the 36-byte header.
-fn tear(op: &mut FileOp, frames: u64) -> Result<(), &'static str> {
+pub(super) fn tear(op: &mut FileOp, frames: u64) -> Result<(), &'static str> {
     let FileOp::Write { data, .. } = op else { return Err("the operation was not a write") };
     let all: Vec<u8> = data.iter().flat_map(|part| part.iter().copied()).collect();
     let next_frame = |start: usize| match *all.get(start..start + 8)? {

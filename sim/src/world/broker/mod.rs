@@ -8,6 +8,7 @@ mod disk_damage;
 mod encoding;
 mod file_io;
 mod log_reader;
+mod record_faults;
 mod replacement;
 mod request_memory;
 mod requests;
@@ -22,7 +23,7 @@ use verdict_core::config::{BrokerConfig, Durability};
 use verdict_core::io::{ConnId, FileError, FileOp, Input, IoQueue, Output, RequestId, Ticket};
 use verdict_core::node::Node;
 use verdict_core::partition::{RecompressionJob, RecompressionResult};
-use verdict_core::time::{Now, Timestamp};
+use verdict_core::time::Timestamp;
 use verdict_core::txn::OpenTransaction;
 use verdict_page::StepKind;
 
@@ -46,6 +47,7 @@ use crate::faults::{Action, Fault};
 use crate::history::{Event, Exemption};
 use crate::marks;
 use crate::trace::TraceEventKind;
+use crate::trace::story::Story;
 
 /// The restart delay of a broker that stays down until it is restarted by hand.
 pub(super) const NO_RESTART: u64 = u64::MAX;
@@ -143,6 +145,7 @@ pub(crate) struct Broker {
     scripted_crash: Option<Fault>,
     marks_seen: u64,
     crash_when_done: Option<(Ticket, u64)>,
+    journal_writes: Vec<record_faults::JournalWrite>,
     stopping: ShutdownState,
     /// Disk damage that a scenario applies before the next start.
     pub(super) pending_damage: Vec<FiredFault>,
@@ -214,6 +217,7 @@ impl Broker {
             scripted_crash: None,
             marks_seen: 0,
             crash_when_done: None,
+            journal_writes: Vec::new(),
             stopping: ShutdownState::NotRequested,
             pending_damage: Vec::new(),
             fails_next_turn: false,
@@ -437,10 +441,15 @@ impl Broker {
         }
         // The next incarnation reuses the ticket.
         self.crash_when_done = None;
-        self.trace_heading(env, StepKind::Crash, || match restart_after_us {
-            NO_RESTART => "crashes".to_owned(),
-            _ => format!("crashes, restarts in {restart_after_us} us"),
-        });
+        if matches!(self.stopping, ShutdownState::Done) {
+            env.trace.heading(env.now_us, &format!("b{}", self.index), "has shut down");
+            env.trace.update_timeline(|timeline| timeline.broker_stop(env.now_us, self.index));
+        } else {
+            self.trace_heading(env, StepKind::Crash, || match restart_after_us {
+                NO_RESTART => "crashes".to_owned(),
+                _ => format!("crashes, restarts in {restart_after_us} us"),
+            });
+        }
         env.trace.event(
             env.now_us,
             TraceEventKind::Life,
@@ -449,6 +458,8 @@ impl Broker {
         env.history.push(env.now_us, 0, Event::Crashed);
         self.ready = false;
         self.apply_data_loss(env);
+        self.note_surviving_turns(env);
+        env.trace.update_story(Story::end_crash);
         env.note_crash();
         self.damage_disk(env);
         self.requests.clear();
@@ -506,6 +517,7 @@ impl Broker {
             self.journal_failed |= lane == IoQueue::Journal && matches!(op, FileOp::Write { .. });
         }
         env.trace.event(env.now_us, TraceEventKind::File, [ticket.0, result.is_ok().into(), 0, 0]);
+        self.on_journal_write_done(env, ticket, result.is_ok());
         if let Some((_, restart_us)) =
             self.crash_when_done.take_if(|(scripted, _)| *scripted == ticket)
         {
@@ -559,7 +571,7 @@ impl Broker {
         if let Some(node) = &mut self.node {
             node.handle(now, input);
         }
-        self.update_timeline(env, now);
+        self.update_timeline(env);
         loop {
             outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
             if let Some(Action { fault: Fault::CrashBroker, us: restart_us, .. }) =
@@ -577,7 +589,7 @@ impl Broker {
             let Some(output) = self.node.as_mut().and_then(|node| node.poll_output(now)) else {
                 break;
             };
-            self.update_timeline(env, now);
+            self.update_timeline(env);
             outputs_until_crash = outputs_until_crash.or(self.follow_marks(env, &mut marks_seen));
             self.output(env, output);
             if self.node.is_some()
@@ -717,6 +729,9 @@ impl Broker {
                 self.ready = true;
                 env.on_broker_ready(self.index);
                 self.trace_notable(env, StepKind::Ready, || "is ready".to_owned());
+                if !self.is_clustered() {
+                    env.note_coordinator_start(self.index, None, "restarts on");
+                }
                 env.trace.event(
                     env.now_us,
                     TraceEventKind::Life,
@@ -777,16 +792,16 @@ impl Broker {
     }
 
     /// Updates the timeline with the node's current state.
-    fn update_timeline(&self, env: &mut Env, now: Now) {
+    fn update_timeline(&self, env: &mut Env) {
         let Some(node) = &self.node else { return };
         env.trace.update_timeline(|timeline| {
-            timeline.observe(env.now_us, self.index, self.incarnation, node.view(), now.wall_ms);
+            timeline.observe(env.now_us, node.view());
         });
     }
 
     fn trace_line(&self, env: &mut Env, text: impl FnOnce() -> String) {
         if env.trace.wants_lines() {
-            env.trace.line(env.now_us, &format!("b{}", self.index), &text());
+            env.trace_as(&format!("b{}", self.index), text);
         }
     }
 }

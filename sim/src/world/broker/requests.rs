@@ -22,7 +22,7 @@ use crate::faults::scripted::is_write_api;
 use crate::history::{Event, Exemption, PartitionNumber, ShareEvent};
 use crate::oracles::{HarnessCheck, Oracle};
 use crate::requests::{RequestKey, TOPIC, is_safe_when_late};
-use crate::trace::timeline::display::{api_name, response_hash_inputs};
+use crate::trace::timeline::display::{api_name, code_text, response_hash_inputs};
 use crate::trace::{TraceEventKind, hash_bytes};
 use crate::workloads::share::GROUP as SHARE_GROUP;
 use crate::world::file_regions;
@@ -491,7 +491,7 @@ impl Broker {
         }
         self.trace_line(env, || {
             let details = crate::trace::timeline::display::response_text(&response);
-            format!("> {api} code {code} to connection {}{details}", conn.0)
+            format!("> {api} {} to connection {}{details}", code_text(&response), conn.0)
         });
         if matches!(response, Response::EndTxn(_)) && code == 0 {
             self.maybe_crash_after_decision(env);

@@ -18,9 +18,11 @@ use verdict_core::cluster::BucketTicket;
 use self::messages::Message;
 use super::stepper::{EventChannel, channel};
 use super::{MAX_EVENTS, World};
+use crate::env::Env;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::{QueuePosition, ScheduledEvent};
 use crate::workloads::{ClientOp, Producer};
+use verdict_core::io::ConnId;
 
 /// An upper bound on the latency of a message that is not delayed, in microseconds.
 const LATENCY_US: u64 = 10_000;
@@ -151,8 +153,18 @@ impl World {
                 break;
             }
         }
+        self.let_arrive(position, Env::was_reset);
         self.process(position, at_us);
         Ok(())
+    }
+
+    /// Makes a request arrive although its sender gives it up. The network would otherwise discard it.
+    fn let_arrive(&mut self, position: QueuePosition, applies: fn(&Env, ConnId) -> bool) {
+        if let ScheduledEvent::RequestArrives { conn, .. } = *self.env.queue.get(position.slot)
+            && applies(&self.env, conn)
+        {
+            self.env.held_requests.kept_open.push(conn);
+        }
     }
 
     /// Delays a message, and those behind it in its channel, by a duration from now on.
@@ -163,6 +175,7 @@ impl World {
             let first_ordinal = position.ordinal;
             self.manual.delays.push(ChannelDelay { channel, first_ordinal, until_us });
         }
+        self.let_arrive(position, |_, _| true);
         self.env.queue.reschedule(position, until_us);
         self.track();
         Ok(())

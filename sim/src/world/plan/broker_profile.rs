@@ -66,35 +66,32 @@ impl BrokerProfile {
 }
 
 impl WorldPlan {
-    /// Returns the parts of the server's behaviour that the brokers lack at their first start.
-    fn missing_server_behavior(&self, pipelines_requests: bool) -> Vec<&'static str> {
+    /// Returns each way in which the server differs from Kafka, and whether the brokers have it at their first start.
+    fn server_behavior(&self, pipelines_requests: bool) -> Vec<(&'static str, bool)> {
         let config = broker_config(&self.properties).unwrap_or_default();
-        let server = BrokerProfile::Server.config();
         let has_bucket = self.brokers.bucket;
-        let is_standalone = !has_bucket && self.brokers.count <= 1;
-        let differences = [
-            (config.verdict_protections_enable != server.verdict_protections_enable, "protections"),
-            (config.holds_txn_requests != server.holds_txn_requests, "held requests"),
-            (is_standalone && config.shares_txn_syncs != server.shares_txn_syncs, "shared syncs"),
-            (!pipelines_requests, "pipelining"),
-            (
-                has_bucket && config.verdict_durability != BrokerConfig::CACHE_DURABILITY,
-                "an unsynced cache",
-            ),
+        let mut all = vec![
+            ("protections", self.has_protections()),
+            ("held requests", config.holds_txn_requests),
         ];
-        differences.into_iter().filter(|row| row.0).map(|row| row.1).collect()
+        all.extend(
+            (!has_bucket && self.brokers.count <= 1)
+                .then_some(("shared syncs", config.shares_txn_syncs)),
+        );
+        all.push(("pipelining", pipelines_requests));
+        let is_unsynced = config.verdict_durability == BrokerConfig::CACHE_DURABILITY;
+        all.extend(has_bucket.then_some(("an unsynced cache", is_unsynced)));
+        all
     }
 
-    /// Names the profile of the brokers, or says how they differ from the server.
+    /// Names the profile of the brokers, or says how they differ from `kafka`.
     pub(crate) fn describe_brokers(&self, pipelines_requests: bool) -> String {
-        let config = broker_config(&self.properties).unwrap_or_default();
-        if !(config.holds_txn_requests || config.shares_txn_syncs || self.has_protections()) {
-            return BrokerProfile::Kafka.name().to_owned();
-        }
-        match self.missing_server_behavior(pipelines_requests).as_slice() {
-            [] => BrokerProfile::Server.name().to_owned(),
-            [only] => format!("server without {only}"),
-            [first @ .., last] => format!("server without {} or {last}", first.join(", ")),
+        let all = self.server_behavior(pipelines_requests);
+        match *Vec::from_iter(all.iter().filter(|row| row.1).map(|row| row.0)) {
+            ref found if found.len() == all.len() => BrokerProfile::Server.name().to_owned(),
+            [] => BrokerProfile::Kafka.name().to_owned(),
+            [only] => format!("kafka with {only}"),
+            [ref first @ .., last] => format!("kafka with {} and {last}", first.join(", ")),
         }
     }
 }
@@ -126,7 +123,7 @@ mod tests {
                 let trace = crate::trace::Trace::quiet();
                 let world = World::new(plan.clone(), choices, trace, Default::default());
                 let features = world.unwrap().choose_driver_features();
-                plan.missing_server_behavior(features.pipelines_requests).is_empty()
+                plan.server_behavior(features.pipelines_requests).iter().all(|row| row.1)
             };
             let count = (0..1_000).filter(is_server).count();
             assert!(count >= 500, "{count} with bucket = {bucket:?}");

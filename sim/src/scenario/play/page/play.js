@@ -193,23 +193,27 @@ const tourStage = () => {
   const [first, second] = state.world.clients.map((client) => client.producer);
   const run = "advance-clock 100";
   if (state.world.brokers[0].state !== "running") return null;
+  const hasBatch = (kind) => state.world.partitions.some((log) => log?.batches.some((batch) => batch.state === kind));
+  const isCommitting = state.world.transactions.some((txn) => txn.state.endsWith("Commit"));
+  if (isCommitting || hasBatch("commit-marker")) return null;
   if (second && isFenced(first)) {
     return { text: `The zombie is fenced: the broker rejected t1 with ${first.error}, because its epoch is out of date. `
       + "read_committed consumers never receive its aborted records. Now try your own steps: let t1-2 send and "
       + "commit, then lose the response or crash b0." };
   }
   if (!second) {
-    if (first.transaction === null || !state.world.transactions.some((txn) => txn.state === "Ongoing")) return null;
+    if (!first.ends_in_transaction || !state.world.transactions.some((txn) => txn.state === "Ongoing")) return null;
     return { label: "1. Start a second instance", step: "new-instance t1",
       text: "Producer t1 has an open transaction, which holds back the last stable offset of its partition. "
         + "Suppose that t1 hangs, and a replacement starts with the same transactional ID." };
   }
   if (second.epoch === null) {
+    if (!first.ends_in_transaction) return null;
     return { label: "2. Deliver the messages", step: run,
       text: "The new instance, t1-2, asks the coordinator for an epoch with InitProducerId. "
         + "Deliver everything at once, or follow the exchange with “Next message”." };
   }
-  if (!isZombie(first)) return null;
+  if (!isZombie(first) || first.transaction === null || !hasBatch("abort-marker")) return null;
   if (first.ends_in_transaction) {
     return { label: "3. Let the zombie commit", step: "t1: commit",
       text: `The coordinator has aborted the open transaction and given t1-2 epoch ${second.epoch}. `
@@ -255,9 +259,17 @@ const showSteps = () => {
   });
   byId("steps").replaceChildren(...items);
   byId("steps").scrollTop = byId("steps").scrollHeight;
-  byId("undo").dataset.keep = state.steps.length - 1;
   byId("reset").dataset.keep = 0;
   byId("undo").disabled = byId("reset").disabled = state.steps.length === 0;
+};
+
+const onKey = (event) => {
+  const button = { n: byId("next"), u: byId("undo") }[event.key];
+  if (!button || event.ctrlKey || event.metaKey || event.altKey) return;
+  // A menu would take the letter as the start of an entry.
+  event.preventDefault();
+  event.stopPropagation();
+  button.click();
 };
 
 // Loads the timeline into a new frame, and shows it once it is drawn.
@@ -267,6 +279,7 @@ const showTimeline = () => {
   frame.addEventListener("load", () => {
     frame.previousSibling?.remove();
     frame.className = "";
+    frame.contentDocument.addEventListener("keydown", onKey, { capture: true });
   });
   byId("timeline").append(frame);
 };
@@ -318,12 +331,15 @@ const request = async (path, body, onResponse) => {
 };
 
 const update = (path, body) => request(path, body, async (response) => {
-  const focused = document.activeElement.closest("#guide");
+  const focused = document.activeElement;
+  const [section, step] = [focused.closest("#guide, section"), focused.dataset.step];
   state = await response.json();
   show();
   showTimeline();
-  // Rebuilding the guide removes its button, which a keyboard user is on.
-  focused?.querySelector("button")?.focus();
+  // The focused button may have been rebuilt or disabled, and the timeline is about to be replaced.
+  if (focused.isConnected && !focused.disabled && focused.tagName !== "IFRAME") return;
+  const buttons = [...section?.querySelectorAll("button[data-step]:enabled") ?? []];
+  (buttons.find((button) => button.dataset.step === step) ?? buttons[0] ?? byId("next")).focus({ preventScroll: true });
 });
 
 const save = () => request("scenario.toml", undefined, async (response) => {
@@ -337,13 +353,12 @@ document.addEventListener("click", (event) => {
   if (!button || document.body.ariaBusy === "true") return;
   if (button.dataset.step) update("step", button.dataset.step);
   else if (button.dataset.keep) update("rewind", button.dataset.keep);
+  else if (button.id === "undo") update("undo", "");
   else if (button.id === "save") save();
 });
-document.addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey) return;
-  if (event.key === "n") byId("next").click();
-  if (event.key === "u") byId("undo").click();
-});
+document.addEventListener("keydown", onKey);
+// Another tab may have changed the session.
+document.addEventListener("visibilitychange", () => document.hidden || update("state"));
 byId("delay").addEventListener("change", show);
 byId("failure").addEventListener("change", () => update("open", byId("failure").value));
 byId("protected").addEventListener("change", ({ target }) =>

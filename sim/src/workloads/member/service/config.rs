@@ -253,6 +253,8 @@ pub(super) enum Destination {
 #[derive(Debug)]
 pub(crate) struct ServiceConfig {
     pub(crate) name: String,
+    /// The transactional ID with [`IdScheme::Shared`].
+    pub(crate) shared_id: String,
     pub(crate) group: u16,
     pub(crate) inputs: Vec<PartitionNumber>,
     pub(crate) outputs: Vec<NamedTopic>,

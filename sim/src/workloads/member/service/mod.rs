@@ -322,7 +322,7 @@ impl Service {
             (_, ProducerKey::Input(owned)) => {
                 format!("{name}-{}", env.observations.names.partition(owned.part))
             }
-            (IdScheme::Shared, _) => name.clone(),
+            (IdScheme::Shared, _) => self.config.shared_id.clone(),
             (IdScheme::NewAtEachStart, _) => {
                 let prefix = format!("{name}-start-");
                 format!("{prefix}{}", env.txn_requests.count_ids(&prefix) + 1)

@@ -61,6 +61,8 @@ pub(crate) struct Responder {
     pub(crate) broker: usize,
     /// Whether it was a stale leader, which did not know that it had been replaced.
     pub(crate) is_stale: bool,
+    /// Whether it has rejected the request at one of its limits on state.
+    pub(crate) is_limited: bool,
 }
 
 /// The environment shared by nodes and clients: time, the network and the event queue.
@@ -130,8 +132,8 @@ pub(crate) struct Env {
     refused: ChunkSet<ConnId>,
     /// Whether anything can happen other than planned restarts and moves, apart from scripted faults.
     pub(crate) has_faults: bool,
-    /// Whether a scenario sets a limit on state.
-    pub(crate) has_state_limit: bool,
+    /// The requests that a broker has rejected while it was at one of its limits on state.
+    pub(crate) limited_requests: ChunkSet<(ConnId, u32)>,
     /// Whether a producer has given the sequence of an abandoned batch to the next one.
     pub(crate) has_reused_sequence: bool,
     /// The checks and exemptions that the history already has.
@@ -206,7 +208,7 @@ impl Env {
             client_progress: ClientProgress::default(),
             refused: ChunkSet::new(),
             has_faults: true,
-            has_state_limit: false,
+            limited_requests: ChunkSet::new(),
             has_reused_sequence: false,
             noted_once: Vec::new(),
             paused: ChunkMap::new(),

@@ -234,10 +234,9 @@ impl Env {
     }
 
     /// Records that an attempt had no effect, if one of a scenario's limits on state has rejected it.
-    pub(crate) fn note_if_limited(&mut self, key: RequestKey, response: &Response) {
-        let is_limited = self.has_state_limit
-            && ErrorCode::from(code_of(response)) == ErrorCode::PolicyViolation;
-        if self.exempts(Exemption::StateLimit, is_limited) {
+    pub(crate) fn note_if_limited(&mut self, key: RequestKey) {
+        self.responder.is_limited = self.limited_requests.remove(&(key.conn, key.corr));
+        if self.exempts(Exemption::StateLimit, self.responder.is_limited) {
             self.txn_requests.begun.remove(&(key.conn, key.corr));
             self.txn_requests.on_lost(&mut self.history, self.now_us, key.conn, key.corr);
         }

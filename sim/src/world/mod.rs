@@ -176,7 +176,6 @@ impl World {
         let model_client = plan.model_client();
         let has_protections = plan.has_protections();
         let has_faults = plan.has_faults();
-        let has_state_limit = plan.has_state_limit();
         let config = broker_config(&plan.properties)?;
         let auditor = Auditor::new(0, plan.parts, plan.groups)
             .with_pipeline(plan.pipeline)
@@ -206,7 +205,6 @@ impl World {
         env.configs = configs;
         env.has_protections = has_protections;
         env.has_faults = has_faults;
-        env.has_state_limit = has_state_limit;
         let producers =
             (0..).zip(&clients).filter_map(|(id, it)| Some((id, it.get::<Producer>()?)));
         env.libraries = producers.map(|(id, producer)| (id, producer.library())).collect();
@@ -559,7 +557,7 @@ impl World {
         env.trace_line(client, || format!("< {api} {}", code_text(&response)));
         env.trace.update_story(|story| story.response(env.now_us, key, &response));
         let is_stale = env.is_response_stale();
-        env.note_if_limited(key, &response);
+        env.note_if_limited(key);
         env.txn_requests.on_response(
             &mut env.history,
             env.now_us,

@@ -269,7 +269,7 @@ exemptions! {
         reason: "The broker cannot know of them, and accepts any first sequence as Apache Kafka does."
     }
     StateLimit = "state-limit" {
-        scope: "A request gets POLICY_VIOLATION in a scenario that sets a limit on state, also after faults stop.",
+        scope: "A request gets POLICY_VIOLATION from a broker that is at one of its limits on state, also after faults stop.",
         reason: "The scenario asks for the limit, and the state outlasts the run."
     }
 }

@@ -26,8 +26,8 @@ use self::ops::ClientOp;
 use super::client::connections::{ClientCall, ClientSession, ClientTimeouts};
 use super::client::error_codes::{
     DUPLICATE_SEQUENCE_NUMBER, ErrorReaction, INVALID_PRODUCER_ID_MAPPING, NONE,
-    OUT_OF_ORDER_SEQUENCE_NUMBER, POLICY_VIOLATION, ProducerApi, REQUEST_TIMED_OUT,
-    UNKNOWN_PRODUCER_ID, UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
+    OUT_OF_ORDER_SEQUENCE_NUMBER, ProducerApi, REQUEST_TIMED_OUT, UNKNOWN_PRODUCER_ID,
+    UNKNOWN_TOPIC_OR_PARTITION, is_outcome_unknown, last_response, react,
 };
 use super::code_of;
 use crate::env::Env;
@@ -511,7 +511,7 @@ impl Workload for Producer {
         }
 
         if self.liveness == LivenessCheck::Running
-            && env.exempts(Exemption::StateLimit, code == POLICY_VIOLATION && env.has_state_limit)
+            && env.exempts(Exemption::StateLimit, env.responder.is_limited)
         {
             self.liveness = LivenessCheck::Passed;
             self.ops.clear();

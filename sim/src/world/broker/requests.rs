@@ -26,6 +26,8 @@ use crate::trace::timeline::display::{api_name, code_text, response_hash_inputs}
 use crate::trace::{TraceEventKind, hash_bytes};
 use crate::workloads::share::GROUP as SHARE_GROUP;
 use crate::world::file_regions;
+use verdict_core::error::ErrorCode;
+use verdict_core::node::StateKind;
 
 /// A queued request (correlation id, version, body).
 type QueuedRequest = (u32, i16, Box<Request>);
@@ -378,6 +380,14 @@ impl Broker {
         env.break_link(request.conn);
     }
 
+    fn is_at_state_limit(&self) -> bool {
+        let mut usages = self
+            .node
+            .iter()
+            .flat_map(|node| StateKind::ALL.iter().map(|kind| node.view().state_usage(*kind)));
+        usages.any(|usage| usage.bytes >= usage.bytes_max)
+    }
+
     fn has_bucket(&self) -> bool {
         self.node.as_ref().is_some_and(|node| node.view().is_in_bucket())
     }
@@ -523,6 +533,11 @@ impl Broker {
         }
         if let Some(purpose) = request.purpose.filter(|_| code_of(&response) == 0) {
             env.note_success(RequestKey { conn: request.conn, corr: request.corr }, purpose);
+        }
+        if ErrorCode::from(code_of(&response)) == ErrorCode::PolicyViolation
+            && self.is_at_state_limit()
+        {
+            env.limited_requests.insert((request.conn, request.corr));
         }
         env.respond(request.conn, request.corr, request.api, response);
     }

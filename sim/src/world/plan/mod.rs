@@ -298,12 +298,6 @@ fn draw_extra_work(
 }
 
 impl WorldPlan {
-    pub(crate) fn has_state_limit(&self) -> bool {
-        let mut names =
-            self.properties.iter().map(|(key, _)| restart_config::without_prefixes(key));
-        names.any(|name| limited_state(name).is_some())
-    }
-
     /// Generates a standard world: clients, their steps, the configuration and a random subset of
     /// faults. Parameters that are set in `given` are not chosen at random.
     #[must_use]

@@ -59,9 +59,12 @@ struct Log {
 }
 
 pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
-    // A checkpoint at a random time would shorten the tail that a recovery replays.
-    run.config.verdict_checkpoint_interval_ms = 60_000;
-    transitions::crash(run)?;
+    let checks_tail = run.one_in(3);
+    if checks_tail {
+        // A checkpoint at a random time would shorten the tail that a recovery replays.
+        run.config.verdict_checkpoint_interval_ms = 60_000;
+        transitions::crash(run)?;
+    }
     let codec = run.pick(&["producer", "producer", "lz4"]);
     let mut log = Log { at: create_with(run, "reused", &[("compression.type", codec)])?, start: 0 };
     let mut writers = Vec::new();
@@ -70,7 +73,7 @@ pub(super) fn check(run: &mut Run<'_>) -> CheckResult {
         writer.init(run)?;
         writers.push(writer);
     }
-    if run.one_in(3) {
+    if checks_tail {
         check_first_batch_in_the_tail(run, &mut log, &mut writers)?;
     }
     for _ in 0..50 {

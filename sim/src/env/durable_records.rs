@@ -290,7 +290,8 @@ impl Env {
         let all = self.durable.iter().flat_map(|durable| &durable.transactions);
         let own = all.filter(|(_, txn)| home.is_none_or(|home| home == txn.home));
         for (id, state) in Vec::from_iter(own.map(|(id, txn)| (id.clone(), txn.recorded.state))) {
-            if home.is_some() || is_unfinished(state) {
+            let is_winding_down = self.trace.timeline().is_some_and(|it| it.story.is_winding_down);
+            if (home.is_some() && !is_winding_down) || is_unfinished(state) {
                 let text = format!("{verb} b{broker}, finds {}", state.name());
                 self.trace_as(&format!("b{broker}"), || format!("coordinator of {id}: {text}"));
                 self.trace.update_timeline(|timeline| {

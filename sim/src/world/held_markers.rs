@@ -47,7 +47,7 @@ impl World {
 
     /// Discards the markers in flight from a broker that crashes now, like those that are held.
     pub(super) const fn discard_markers_in_flight(&mut self) {
-        self.held_markers.in_flight_until_us = self.env.now_us + LATENCY_US_MAX;
+        self.held_markers.in_flight_until_us = self.env.now_us + LATENCY_US_MAX + 1;
     }
 
     fn is_sender_alive(&self, conn: ConnId) -> bool {
@@ -97,7 +97,7 @@ impl World {
             return false;
         };
         let Request::WriteTxnMarkers(data) = &**request else { return false };
-        if self.phase != RunPhase::Work || self.env.peer(*conn).is_none() {
+        if self.env.peer(*conn).is_none() {
             return false;
         }
         let precedes = |(partition, wanted): (&TopicPartition, Option<&str>)| {
@@ -109,10 +109,10 @@ impl World {
                 && ids.any(|id| wanted.is_none_or(|wanted| wanted == id))
         };
         let is_discarded =
-            self.env.now_us <= self.held_markers.in_flight_until_us && !self.is_sender_alive(*conn);
-        is_discarded
-            || !self.held_markers.moves.is_empty()
-            || self.env.scripted_faults.awaited_marker().is_some_and(precedes)
+            self.env.now_us < self.held_markers.in_flight_until_us && !self.is_sender_alive(*conn);
+        let is_awaited = !self.held_markers.moves.is_empty()
+            || self.env.scripted_faults.awaited_marker().is_some_and(precedes);
+        is_discarded || (is_awaited && self.phase == RunPhase::Work)
     }
 
     /// Delivers the markers that need not wait any longer. Those of a broker that has crashed are lost.

@@ -730,6 +730,7 @@ impl World {
         let is_cut_short = !self.producers_done();
         self.env.observations.stop_following_ops(is_cut_short);
         self.enter(RunPhase::WindDown);
+        self.env.trace.update_story(|story| story.is_winding_down = true);
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.
         let profile = core::mem::replace(&mut self.env.profile, FaultProfile::no_faults());

@@ -123,6 +123,6 @@ impl Env {
             _ if durable.has_group(&partition) => format!("b{broker} becomes its coordinator"),
             _ => return,
         };
-        self.trace.update_story(|story| story.note(self.now_us, &label, &text));
+        self.trace.update_story(|story| story.new_leader(self.now_us, &label, &text));
     }
 }

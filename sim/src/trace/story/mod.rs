@@ -56,6 +56,8 @@ pub(crate) struct Story {
     /// The partitions without a marker, for each decided transaction that is not complete.
     unmarked: ChunkMap<String, Vec<String>>,
     logs: Logs,
+    /// Whether the faults have stopped, so that a later change of roles is only the balancer's.
+    pub(crate) is_winding_down: bool,
     /// The time and the broker of a crash whose data loss is not known yet.
     crash: Option<(u64, usize)>,
 }
@@ -93,6 +95,12 @@ impl Story {
     pub(crate) fn note(&mut self, now_us: u64, actor: &str, text: &str) {
         if self.stage == Stage::Workload {
             self.push(now_us, Actor::Numbered(actor.to_owned()), text.to_owned());
+        }
+    }
+
+    pub(crate) fn new_leader(&mut self, now_us: u64, partition: &str, text: &str) {
+        if !self.is_winding_down {
+            self.note(now_us, partition, text);
         }
     }
 

@@ -69,7 +69,7 @@ pub(crate) struct TimelineBuilder {
     observers: ChunkSet<ClientId>,
     /// The connections of duplicated requests.
     copies: ChunkSet<ConnId>,
-    pub(super) story: Story,
+    pub(crate) story: Story,
 }
 
 /// The name and description of a client.

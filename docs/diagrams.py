@@ -15,7 +15,6 @@ DOCS = Path(__file__).resolve().parent
 WIDTH, MARGIN, ROW_HEIGHT = 760, 110, 32
 BLACK, RED = "#1f2328", "#b42318"
 APIS = "(InitProducerId|Produce|EndTxn)"
-ERRORS = {"47": "INVALID_PRODUCER_EPOCH", "51": "CONCURRENT_TRANSACTIONS", "90": "PRODUCER_FENCED"}
 
 
 class Row(NamedTuple):
@@ -32,7 +31,7 @@ class Row(NamedTuple):
 FAILOVER = [
     ("b0 < Produce", Row("c1", "b0", "Produce a")),
     ("b0 > bucket create {b0}/journal", Row("b0", "bucket", "PUT object with a")),
-    ("b0 > Produce code 0", Row("b0", "c1", "ok")),
+    ("b0 > Produce ok", Row("b0", "c1", "ok")),
     ("c1 Ended .* commit: true, outcome: Ok", Row("c1", "c1", "commits a and b")),
     ("b0 > bucket create {seal}", Row("b0", "bucket", "PUT object N (lost)", RED)),
     ("b0 cannot reach the bucket", Row("b0", "b0", "cannot reach the bucket", RED)),
@@ -49,11 +48,13 @@ FAILOVER = [
 ]
 
 
-def trace(simulator: str, scenario: str) -> list[str]:
-    """Returns the events of a scenario until its faults stop, without their times."""
+def trace(simulator: str, scenario: str, *clients: str) -> list[str]:
+    """Returns the events of a scenario until its faults stop, without times. The clients are called c1, c2 and so on."""
     command = [simulator, "replay", "--as-server", "--trace", str(DOCS.parent / "scenarios" / f"{scenario}.toml")]
     output = subprocess.run(command, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
-    events = [" ".join(line.split()[1:]) for line in output.splitlines()]
+    actors = {name: f"c{number}" for number, name in enumerate(clients, 1)}
+    lines = [words for line in output.splitlines() if len(words := line.split()) > 1]
+    events = [" ".join([actors.get(actor, actor), *text]) for _, actor, *text in lines]
     return events[: events.index("world ==== WindDown")]
 
 
@@ -75,8 +76,8 @@ def requests(events: list[str]) -> list[Row]:
             client = match[1]
         elif match := re.match(rf"b0 < {APIS} v\d+ from connection \d+:(.*)", event):
             rows.append(Row(client, "b0", match[1] + match[2]))
-        elif match := re.match(rf"b0 > {APIS} code (\d+) to connection \d+(.*)", event):
-            label, color = (f"ok{match[3]}", BLACK) if match[2] == "0" else (ERRORS[match[2]], RED)
+        elif match := re.match(rf"b0 > {APIS} (\w+) to connection \d+(.*)", event):
+            label, color = (f"ok{match[3]}", BLACK) if match[2] == "ok" else (match[2], RED)
             rows.append(Row("b0", client, label, color))
         elif event.endswith("response is lost"):
             rows[-1] = Row("b0", client, f"{rows[-1].label} (the response is lost)", RED)
@@ -126,15 +127,15 @@ def svg(actors: dict[str, str], rows: list[Row]) -> str:
 
 
 def diagrams(simulator: str) -> dict[str, str]:
-    commit = trace(simulator, "end-txn-retry-after-lost-response")
-    crash = trace(simulator, "shared-sync-crash-between-two-markers")
-    zombie = trace(simulator, "zombie-producer-fenced-by-new-instance")
-    sealed = trace(simulator, "bucket-running-broker-is-sealed")
+    commit = trace(simulator, "end-txn-retry-after-lost-response", "t1")
+    crash = trace(simulator, "crash-between-two-markers", "shop")
+    zombie = trace(simulator, "zombie-producer-fenced-by-new-instance", "zombie", "successor")
+    sealed = trace(simulator, "bucket-running-broker-is-sealed", "t1")
     standalone = {"c1": "producer", "b0": "broker"}
     return {
         "commit": svg(standalone, requests(during(commit, "c1 > InitProducerId", "b0 > EndTxn"))),
         "lost-response": svg(standalone, requests(during(commit, "c1 > EndTxn", "c1 Ended"))),
-        "crash": svg(standalone, requests(during(crash, "c1 Begun { txn: 2", "c1 Ended"))),
+        "crash": svg(standalone, requests(during(crash, "c1 Begun { txn: 1", "c1 Ended"))),
         "zombie": svg({"c1": "old instance (zombie)", "b0": "broker", "c2": "new instance"}, requests(zombie)),
         "failover": svg({"c1": "producer", "b0": "broker b0", "bucket": "bucket", "b1": "broker b1"}, failover(sealed)),
     }

@@ -4,7 +4,7 @@ use kacrab_protocol::generated as k;
 use verdict_core::batch::ValidatedRecords;
 pub(crate) use verdict_core::in_memory::requests::*;
 use verdict_core::io::ConnId;
-use verdict_core::types::TopicPartition;
+use verdict_core::types::{CONSUMER_OFFSETS_TOPIC, TopicPartition};
 use verdict_core::wire::{Request, Response, TxnOffsetCommitPartition};
 
 use crate::history::PartitionNumber;
@@ -218,6 +218,7 @@ pub(crate) fn partitions_in_response(response: &Response) -> Vec<TopicPartition>
 pub(crate) fn partition_list(partitions: &[TopicPartition]) -> String {
     let names = partitions.iter().map(|partition| match partition.topic.as_str() {
         TOPIC => format!("p{}", partition.partition),
+        CONSUMER_OFFSETS_TOPIC => "a group's offsets".to_owned(),
         _ => partition.to_string(),
     });
     Vec::from_iter(names).join(", ")

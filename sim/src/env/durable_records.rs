@@ -15,13 +15,18 @@ use verdict_core::types::{
 };
 
 use super::Env;
+use super::event_queue::ScheduledEvent;
 use crate::faults::scripted::{FiredFault, TxnPoint};
 use crate::requests::TOPIC;
 use crate::trace::timeline::transactions::{Transition, WrittenMarker};
+use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
 /// Longer than a broker holds a request, or a client waits before a retry.
 const PROMPT_US: u64 = 600_000;
+
+const SHARED_MARKERS: &str =
+    "two markers are written together, because one broker leads both partitions";
 
 /// A record that concerns a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,9 +83,7 @@ impl TxnRecord {
         let has_decision = has(|point| matches!(point, TxnPoint::State(it) if it.is_prepared()));
         match &points {
             [_, None] => Ok(()),
-            [Some(TxnPoint::Marker(_)), Some(TxnPoint::Marker(_))] => {
-                Err("two markers share one write, because one broker leads both partitions")
-            }
+            [Some(TxnPoint::Marker(_)), Some(TxnPoint::Marker(_))] => Err(SHARED_MARKERS),
             _ if !has(|point| matches!(point, TxnPoint::Marker(_))) => {
                 Err("two states of the transaction share one write")
             }
@@ -121,7 +124,9 @@ pub(crate) struct DurableRecords {
     /// The transactional IDs for which a broker has received InitProducerId or an abort since their last state.
     asked_to_abort: ChunkSet<String>,
     /// The markers that have arrived in a request and are not written yet.
-    arrived: ChunkSet<(i64, TopicPartition)>,
+    arrived: ChunkMap<(i64, TopicPartition), ConnId>,
+    /// The producers whose state was Ongoing when a trigger last saw it, before a write or after one.
+    seen_ongoing: ChunkSet<(i64, bool)>,
 }
 
 impl DurableRecords {
@@ -192,12 +197,22 @@ impl Env {
         earlier: &[TxnRecord],
         is_before: bool,
     ) -> Vec<FiredFault> {
-        let (Some(point), Some(durable)) = (record.point(), &self.durable) else {
+        let (Some(point), Some(durable)) = (record.point(), &mut self.durable) else {
             return Vec::new();
         };
-        let is_counted = durable.arrived.contains(&(record.producer_id, record.partition.clone()));
+        let is_counted =
+            durable.arrived.contains_key(&(record.producer_id, record.partition.clone()));
         if is_before && is_counted {
             return Vec::new();
+        }
+        // A partition that joins a transaction repeats its state.
+        let seen = (record.producer_id, is_before);
+        match point {
+            TxnPoint::State(TxnState::Ongoing) if !durable.seen_ongoing.insert(seen) => {
+                return Vec::new();
+            }
+            TxnPoint::State(TxnState::Ongoing) | TxnPoint::Marker(_) => {}
+            TxnPoint::State(_) => _ = durable.seen_ongoing.remove(&seen),
         }
         let own = earlier.iter().chain([record]).filter(|it| it.producer_id == record.producer_id);
         let mut ids = own.filter_map(|it| match &it.content {
@@ -212,15 +227,48 @@ impl Env {
     /// coordinator could no longer keep it from the partition.
     pub(crate) fn fire_before_marker(
         &mut self,
-        broker: usize,
+        conn: ConnId,
         producer_id: i64,
         partition: TopicPartition,
     ) {
+        let broker = self.broker_of(conn);
         let durable = self.durable.as_mut().expect("the caller follows records");
-        durable.arrived.insert((producer_id, partition.clone()));
+        durable.arrived.insert((producer_id, partition.clone()), conn);
         let id = durable.of_producer(producer_id).map(|(id, _)| &**id);
         for fired in self.scripted_faults.record(&TxnPoint::Marker(partition), id, true, broker) {
             self.scripted_faults.defer(fired);
+        }
+    }
+
+    /// Fires the moves that precede the state to which a request or a response leads. Once a broker with a bucket
+    /// has that input, it writes the state before it moves.
+    pub(crate) fn fire_moves_before(&mut self, event: &ScheduledEvent) {
+        use TxnState::{CompleteAbort, CompleteCommit, Ongoing, PrepareAbort, PrepareCommit};
+        let Some(durable) = self.durable.as_ref().filter(|_| self.has_bucket()) else { return };
+        for (id, txn) in &durable.transactions {
+            let next = match (event.as_request(), txn.recorded.state) {
+                (Some(Request::EndTxn(end)), Ongoing) if end.transactional_id.as_str() == &**id => {
+                    if end.committed {
+                        PrepareCommit
+                    } else {
+                        PrepareAbort
+                    }
+                }
+                (Some(Request::InitProducerId(init)), Ongoing)
+                    if init.transactional_id.as_ref().is_some_and(|it| it.as_str() == &**id)
+                        && !init.keep_prepared_txn =>
+                {
+                    PrepareAbort
+                }
+                (_, PrepareCommit) if event.is_marker_response() && txn.unmarked.is_empty() => {
+                    CompleteCommit
+                }
+                (_, PrepareAbort) if event.is_marker_response() && txn.unmarked.is_empty() => {
+                    CompleteAbort
+                }
+                _ => continue,
+            };
+            self.scripted_faults.moves_before(next, id);
         }
     }
 
@@ -316,10 +364,21 @@ impl Env {
     /// Notes the changes that a cluster has committed together, and fires the faults that follow them.
     pub(crate) fn note_committed(&mut self, broker: usize, changes: &[SharedChange]) {
         let records = self.records_of_changes(changes);
+        let durable =
+            self.durable.as_ref().expect("only a world that follows records decodes them");
+        let shares_request = Vec::from_iter(records.iter().map(|record| {
+            let conn = durable.arrived.get(&(record.producer_id, record.partition.clone()));
+            let own = durable
+                .arrived
+                .iter()
+                .filter(|((producer_id, _), _)| *producer_id == record.producer_id);
+            own.filter(|(_, other)| Some(*other) == conn).count() > 1
+        }));
         self.note_durable(broker, &records);
         for (at, record) in records.iter().enumerate() {
+            let is_alone = if shares_request[at] { Err(SHARED_MARKERS) } else { Ok(()) };
             for fired in self.faults_at_record(broker, record, &records[..at], false) {
-                match record.check_separate(&records[at + 1..]) {
+                match record.check_separate(&records[at + 1..]).and(is_alone) {
                     Err(reason) if fired.action.needs_exact_state() => {
                         self.scripted_faults.set_effect(fired, Err(reason));
                     }

@@ -104,6 +104,15 @@ pub(crate) enum ScheduledEvent {
 }
 
 impl ScheduledEvent {
+    pub(crate) fn as_request(&self) -> Option<&Request> {
+        if let Self::RequestArrives { request, .. } = self { Some(request) } else { None }
+    }
+
+    pub(crate) fn is_marker_response(&self) -> bool {
+        matches!(self, Self::ClusterInput { input, .. }
+            if matches!(**input, ClusterInput::Answer { result: Ok(Response::WriteTxnMarkers(_)), .. }))
+    }
+
     /// Classifies the event, so that the shrinker can fire a fault at a similar event of another
     /// run. Polls differ from writes, because polls are frequent and rarely matter to a failure.
     pub(crate) fn situation(&self) -> Situation {

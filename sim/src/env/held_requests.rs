@@ -19,7 +19,7 @@ pub(crate) struct HeldRequests {
     held: Vec<Option<HeldRequest>>,
     /// The connections on which held requests were released.
     released: Vec<ConnId>,
-    /// The connections whose requests arrive even after a reset, because the user has delayed or delivered one.
+    /// The connections whose requests arrive even after a reset, as a step or an abandoned commit requires.
     pub(crate) kept_open: Vec<ConnId>,
 }
 

@@ -10,6 +10,7 @@ use crate::history::ClientId;
 use crate::requests::{RequestKey, partition_list, partitions_in_response};
 use crate::trace::story::result_of;
 use crate::trace::timeline::ApiResponse;
+use verdict_core::io::ConnId;
 
 impl Env {
     pub(super) fn add_request_to_timeline(
@@ -117,6 +118,24 @@ impl Env {
         };
         let broker = format!("b{}", self.broker_of(key.conn));
         self.trace.update_story(|story| story.note(self.now_us, &broker, &text));
+    }
+
+    /// Adds to the story a write that does not arrive, because its sender has reset the connection.
+    pub(crate) fn note_discarded(&mut self, conn: ConnId, api: &str) {
+        if let Some(client) = self.network.client_of(conn).filter(|_| is_write_api(api)) {
+            self.trace.update_story(|story| {
+                story.note(
+                    self.now_us,
+                    &format!("c{client}"),
+                    &format!("an earlier {api} is discarded with its connection"),
+                );
+            });
+        }
+    }
+
+    /// Adds a client's reaction to an error to the story.
+    pub(crate) fn note_reaction(&mut self, client: ClientId, text: &str) {
+        self.trace.update_story(|story| story.note(self.now_us, &format!("c{client}"), text));
     }
 
     /// Returns whether the network has opened a connection for a held or duplicated request.

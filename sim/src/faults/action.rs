@@ -99,7 +99,11 @@ impl Action {
 
     /// Returns whether the outcome depends on exactly which records are durable when it takes effect.
     pub(crate) const fn needs_exact_state(&self) -> bool {
-        self.is_move() || matches!(self.fault, Fault::CrashBroker)
+        self.is_move()
+            || matches!(
+                self.fault,
+                Fault::CrashBroker | Fault::Shutdown | Fault::PauseBroker | Fault::ReplaceBroker
+            )
     }
 
     /// Says what happens to the message or the operation that has triggered the action.

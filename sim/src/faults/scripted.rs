@@ -248,6 +248,11 @@ impl ScriptedFault {
         is_anchored && self.after.is_none_or(|mark| marks::count(mark) > 0)
     }
 
+    /// Returns whether the next occurrence of the trigger fires the fault.
+    fn is_next(&self) -> bool {
+        self.is_counting() && self.seen + 1 == self.nth
+    }
+
     fn count_anchor(&mut self, is_match: impl Fn(&ProtocolEvent) -> bool) {
         self.anchor_seen +=
             u64::from(self.anchor.as_ref().is_some_and(|anchor| is_match(&anchor.event)));
@@ -435,16 +440,26 @@ impl ScriptedFaults {
         self.waiting_for_records().next().is_some()
     }
 
-    /// Returns the partition and the transactional ID of a marker whose next occurrence fires a fault.
-    pub(crate) fn awaited_marker(&self) -> Option<(&TopicPartition, Option<&str>)> {
-        self.waiting_for_records().find_map(|fault| match &fault.at {
+    /// Returns the partition and the transactional ID of each marker whose next occurrence fires a fault.
+    pub(crate) fn awaited_markers(&self) -> impl Iterator<Item = (&TopicPartition, Option<&str>)> {
+        self.waiting_for_records().filter_map(|fault| match &fault.at {
             FaultTrigger::Durable { point: TxnPoint::Marker(partition), id, .. }
-                if fault.is_counting() && fault.seen + 1 == fault.nth =>
+                if fault.is_next() =>
             {
                 Some((partition, id.as_deref()))
             }
             _ => None,
         })
+    }
+
+    /// Fires the moves that precede a state, before the coordinator receives what leads to it.
+    pub(crate) fn moves_before(&mut self, state: TxnState, owner: &str) {
+        self.fire(|fault| {
+            fault.action.is_move()
+                && fault.is_next()
+                && matches!(&fault.at, FaultTrigger::Durable { point, id, is_before: true }
+                    if *point == TxnPoint::State(state) && id.as_deref().is_none_or(|id| id == owner))
+        });
     }
 
     /// Returns the faults that a record fires. By default they act on the broker that writes it.

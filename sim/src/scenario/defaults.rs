@@ -19,10 +19,9 @@ use crate::world::BrokerProfile;
 pub(super) fn apply(
     file: &mut ScenarioFile,
     cluster: ClusterSettings,
-    clients: &ScenarioClients,
+    is_released: bool,
     faults: &[ScriptedFault],
 ) -> ClusterStart {
-    let is_released = !has_later_keys(file, clients, faults);
     let is_at_storage = |fault: &ScriptedFault| {
         matches!(
             fault.at,
@@ -47,7 +46,8 @@ pub(super) fn apply(
     }
 }
 
-fn has_later_keys(
+/// Returns whether a file uses a key that release 0.4.0 did not have.
+pub(super) fn has_later_keys(
     file: &ScenarioFile,
     clients: &ScenarioClients,
     faults: &[ScriptedFault],
@@ -96,7 +96,7 @@ impl Scenario {
     #[must_use]
     pub fn start_note(&self) -> Option<&'static str> {
         let is_implied = self.start == ClusterStart::Forming && self.file.cluster.start.is_none();
-        (is_implied && self.plan.brokers.bucket && self.plan.brokers.count > 1).then_some(
+        (is_implied && self.plan.brokers.count > 1).then_some(
             "start: forming, because the result of this file can depend on it; set cluster.start = \"formed\" \
              to give each broker its roles first",
         )

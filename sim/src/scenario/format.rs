@@ -18,6 +18,7 @@ pub(super) type Text = Spanned<String>;
 #[serde(deny_unknown_fields)]
 pub(super) struct ScenarioFile {
     /// A one-sentence description.
+    #[serde(default = "no_title")]
     pub(super) title: Text,
     /// The expected result: `pass`, or for example `violates O5`.
     pub(super) expect: Option<Text>,
@@ -70,6 +71,10 @@ pub(super) struct ScenarioFile {
     pub(super) search: Option<super::bounds::Bounds>,
     /// The steps of a run that was played by hand.
     pub(super) steps: Option<Spanned<Vec<Text>>>,
+}
+
+fn no_title() -> Text {
+    Text::new(0..0, "A scenario without a title.".to_owned())
 }
 
 /// The original failure of a saved seed.

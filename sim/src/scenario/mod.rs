@@ -226,7 +226,8 @@ impl Scenario {
         let guarantees = guarantees::parse(&file, &topology, &clients)?;
         let scope = roles::FileScope { cluster, clients: &clients, topology: &topology };
         let scripted_faults = faults::parse(&file.faults, scope, text)?;
-        let start = defaults::apply(&mut file, cluster, &clients, &scripted_faults);
+        let is_released = !defaults::has_later_keys(&file, &clients, &scripted_faults);
+        let start = defaults::apply(&mut file, cluster, is_released, &scripted_faults);
         let checks = checks::parse(&file.checks, cluster, &clients, text)?;
         let counts = file.counts.iter().map(|(name, count)| Ok((source::mark(name)?, *count)));
         let recorded = file.recorded.as_ref().map(RecordedRun::from_table).transpose();
@@ -238,6 +239,7 @@ impl Scenario {
         if cluster.is_searched && guarantees.iter().any(guarantees::Guarantee::has_deadline) {
             observations.stable_offsets = Some(Vec::new());
         }
+        observations.awaits_transactions |= !is_released && file.random.is_none();
         observations.names = topology.names;
         observations.names.clients =
             clients.names.iter().map(|(name, id)| (*id, name.clone())).collect();

@@ -20,6 +20,8 @@ const RUNS_MAX: u32 = 100_000;
 
 /// The largest number of faults for which a run is repeated without each.
 pub(super) const EXPLAINED_FAULTS_MAX: usize = 16;
+/// The largest number of runs of such a file, all of which must pass without a cause.
+const EXPLAINED_RUNS_MAX: u64 = 500;
 
 /// The runs of a scenario. Each seed is run with each variant.
 #[derive(Clone, Debug)]
@@ -58,8 +60,6 @@ impl Runs {
 pub(crate) struct RunId {
     seed: Option<u64>,
     variant: u64,
-    /// The index of a fault that has no effect in this run.
-    without: Option<usize>,
 }
 
 /// A run of a scenario that has ended.
@@ -92,7 +92,7 @@ impl Scenario {
     }
 
     pub(crate) fn world_with_seed(&self, seed: Option<u64>, trace: Trace) -> Result<World, String> {
-        self.world_of(RunId { seed, ..RunId::default() }, trace)
+        self.world_of(RunId { seed, variant: 0 }, trace)
     }
 
     fn world_of(&self, id: RunId, trace: Trace) -> Result<World, String> {
@@ -103,7 +103,6 @@ impl Scenario {
             fault.nth += variant % window;
             variant /= window;
         }
-        id.without.inspect(|index| faults[*index].is_disabled = true);
         let world = World::new(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
         let world = world.with_driver_features(self.driver_features);
         let world = world.with_observations(self.observations.clone());
@@ -158,7 +157,12 @@ impl Scenario {
                 fault_times_us = world.scripted_faults().fired_times_us();
                 failed = self.evaluate(world).failed;
                 names.clone_from(&world.observations().names);
-                let story = || world.application().story(None, &|_| false);
+                let story = || {
+                    let waiting = world.observations().waiting.iter();
+                    let waiting =
+                        waiting.map(|client| format!("\n  c{client} is still in a `wait`"));
+                    world.application().story(None, &|_| false) + &String::from_iter(waiting)
+                };
                 unfinished = world.observations().is_cut_short.then(story);
                 let is_idle = |fault: &Fault| {
                     fault.row().rate.label.is_some_and(|label| !world.has_fired(label))
@@ -192,18 +196,19 @@ impl Scenario {
         &self,
         id: RunId,
         trace: Trace,
-        drive: impl Fn(&mut World),
+        drive: impl FnOnce(&mut World),
     ) -> RunResult {
-        let FinishedRun { mut result, fault_times_us, .. } = self.run_one(id, trace, &drive);
+        let FinishedRun { mut result, fault_times_us, .. } = self.run_one(id, trace, drive);
         if result.failure.is_some()
             && result.timeline.is_some()
             && fault_times_us.len() <= EXPLAINED_FAULTS_MAX
+            && u64::from(self.runs.seeds) * self.runs.variants() <= EXPLAINED_RUNS_MAX
         {
             let fired = fault_times_us.into_iter().enumerate().filter(|(_, at_us)| at_us.is_some());
             let causes = fired.filter(|&(index, _)| {
-                let other =
-                    self.run_one(RunId { without: Some(index), ..id }, Trace::quiet(), &drive);
-                other.result.failure.is_none()
+                let mut without = self.clone();
+                without.scripted_faults[index].is_disabled = true;
+                without.run(Trace::quiet()).failure.is_none()
             });
             let description =
                 |index: usize| self.names().apply(&self.scripted_faults[index].description);
@@ -213,7 +218,7 @@ impl Scenario {
     }
 
     pub(super) fn first_run(&self) -> RunId {
-        RunId { seed: self.file.seed, ..RunId::default() }
+        RunId { seed: self.file.seed, variant: 0 }
     }
 
     /// Returns the runs with the file's seed number `index`, one for each variant. The first has the
@@ -221,9 +226,8 @@ impl Scenario {
     pub(crate) fn runs_of_seed(&self, index: u32) -> impl Iterator<Item = FinishedRun> {
         let later = self.file.seed.unwrap_or(0).wrapping_add(index.into());
         let seed = if index == 0 { self.file.seed } else { Some(later) };
-        (0..self.runs.variants()).map(move |variant| {
-            self.run_one(RunId { seed, variant, without: None }, Trace::quiet(), World::run)
-        })
+        (0..self.runs.variants())
+            .map(move |variant| self.run_one(RunId { seed, variant }, Trace::quiet(), World::run))
     }
 
     pub(super) fn run_all(&self, trace: Trace) -> RunResult {

@@ -246,10 +246,9 @@ pub(crate) fn run(world: &mut World, steps: &[Step]) -> Result<(), StaleStep> {
 
 /// Runs a scenario that has steps.
 pub(crate) fn run_scenario(scenario: &Scenario, steps: &[Step], trace: Trace) -> RunResult {
-    let stale = std::cell::OnceCell::new();
+    let mut stale = None;
     let mut result = scenario.run_and_explain(scenario.first_run(), trace, |world| {
-        let outcome = run(world, steps);
-        stale.get_or_init(|| outcome.err());
+        stale = run(world, steps).err();
     });
     let faults = (0..steps.len()).filter(|at| steps[*at].is_fault());
     if result.failure.is_some()
@@ -264,7 +263,7 @@ pub(crate) fn run_scenario(scenario: &Scenario, steps: &[Step], trace: Trace) ->
         });
         result.causes.extend(causes.map(|at| (steps[at].to_string(), None)));
     }
-    if let Some(stale) = stale.into_inner().flatten() {
+    if let Some(stale) = stale {
         // The step is the cause of any other problem, so it is reported first.
         result.unused_pins.insert(0, stale.to_string());
     }

@@ -50,7 +50,8 @@ impl Scenario {
             .as_array_of_tables_mut()
             .ok_or_else(|| failed("write each check as [[check]]"))?;
         replace_final_checks(tables, values);
-        let text = file.to_string();
+        let line_end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+        let text = String::from_iter(file.to_string().lines().flat_map(|line| [line, line_end]));
         let written =
             Self { invariants: Vec::new(), guarantees: Vec::new(), ..Self::parse(&text)? };
         if let Some(RunFailure::Violations(found)) = written.run(Trace::quiet()).failure
@@ -122,12 +123,15 @@ fn replace_final_checks(tables: &mut ArrayOfTables, values: [Value; KEYS.len()])
     }
     let mut finals = tables.iter_mut().filter(|table| is_final(table));
     let first = finals.next().expect("one has been added");
-    for (key, value) in KEYS.into_iter().zip(values) {
+    for (key, mut value) in KEYS.into_iter().zip(values) {
         let is_empty = value.as_array().is_some_and(Array::is_empty)
             || value.as_inline_table().is_some_and(InlineTable::is_empty);
         if is_empty {
             first.remove(key);
         } else {
+            if let Some(earlier) = first.get(key).and_then(Item::as_value) {
+                value.decor_mut().clone_from(earlier.decor());
+            }
             first[key] = Item::Value(value);
         }
     }

@@ -80,6 +80,8 @@ impl World {
         if !has_checks && !self.env.observations.awaits_transactions {
             return true;
         }
+        // A broker that a fault keeps down for long has its time after its restart.
+        self.phase_began_us = self.phase_began_us.max(self.env.observations.idle.restart_us);
         let snapshot = self.snapshot(None);
         let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
         let is_late = self.env.now_us > self.phase_began_us + timeout_us + SETTLE_US;
@@ -93,9 +95,7 @@ impl World {
             .iter_mut()
             .filter(|pending| pending.point == CheckPoint::End);
         ends.for_each(|end| end.snapshot = Some(snapshot.clone()));
-        if has_checks {
-            self.env.scripted_faults.end();
-        }
+        self.env.scripted_faults.end();
         true
     }
 }

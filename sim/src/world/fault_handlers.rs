@@ -13,6 +13,7 @@ use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::workloads::{Client, ClientOp, Member, Producer};
 use crate::world::broker::Broker;
+use verdict_core::types::partition_for;
 
 /// The result of a fault. The error is the reason why it had no effect.
 type Effect = Result<(), &'static str>;
@@ -64,7 +65,10 @@ impl World {
             }
             Fault::PauseClient => self.pause_client(client, us)?,
             Fault::ResumeClient => self.resume_client(client)?,
-            Fault::CrashClient => self.crash_client(client)?,
+            Fault::CrashClient => {
+                env.trace.fault(env.now_us, || format!("c{client} is killed"));
+                self.crash_client(client)?;
+            }
             Fault::NewInstance => self.add_instance(client)?,
             Fault::Zombie if !env.application.instances.contains(&client) => {
                 return Err("the client is not an instance of a service");
@@ -86,9 +90,19 @@ impl World {
         if fault == Fault::MoveCoordinator && env.leader_of(topic, partition) == Some(peer) {
             return Err("that broker was already the coordinator");
         }
+        let homes = self.brokers[0].config.transaction_state_log_num_partitions;
+        let ids = env
+            .observations
+            .transactional_ids
+            .iter()
+            .filter(|id| partition_for(id, homes) == i32::from(partition));
+        let ids = Vec::from_iter(ids.map(|id| format!("{id:.40}")));
         env.trace.fault(env.now_us, || match topic {
             MovedTopic::Records => format!("p{partition} is moved to b{peer}"),
-            MovedTopic::Transactions => format!("the transaction coordinator is moved to b{peer}"),
+            MovedTopic::Transactions if !ids.is_empty() => {
+                format!("the coordinator of {} is moved to b{peer}", ids.join(" and "))
+            }
+            MovedTopic::Transactions => format!("a transaction coordinator is moved to b{peer}"),
             MovedTopic::Offsets => format!("the group coordinator is moved to b{peer}"),
         });
         env.move_leader_by_name(topic.name(), partition.into(), peer, us)?;

@@ -1,7 +1,7 @@
 //! Holds back WriteTxnMarkers requests, so that a fault at a record of a transaction acts in that state.
 //!
 //! A coordinator sends all markers at once. Those of the other partitions therefore wait for the marker that a
-//! trigger names, and all wait for a move that such a trigger has begun.
+//! trigger names. Whatever would advance a transaction waits for a move that such a trigger has begun.
 
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::Request;
@@ -66,22 +66,24 @@ impl World {
         Some(event)
     }
 
-    /// Returns whether a fault must take effect before the markers of this event arrive.
+    /// Returns whether a fault has fired that must take effect before this event.
     fn fires_at_arrival(&mut self, event: &ScheduledEvent) -> bool {
-        let ScheduledEvent::RequestArrives { conn, request, .. } = event else { return false };
-        let Request::WriteTxnMarkers(data) = &**request else { return false };
         let env = &mut self.env;
-        if !env.scripted_faults.awaits_record()
-            || env.peer(*conn).is_none()
-            || !self.held_markers.counted.insert(*conn)
-        {
+        if !env.scripted_faults.awaits_record() || env.scripted_faults.has_due() {
             return false;
         }
-        for marker in &data.markers {
-            for topic in &marker.topics {
-                for partition in &topic.partition_indexes {
-                    let partition = TopicPartition::new(topic.name.as_str(), *partition);
-                    env.fire_before_marker(env.broker_of(*conn), marker.producer_id, partition);
+        env.fire_moves_before(event);
+        if let ScheduledEvent::RequestArrives { conn, request, .. } = event
+            && let Request::WriteTxnMarkers(data) = &**request
+            && env.peer(*conn).is_some()
+            && self.held_markers.counted.insert(*conn)
+        {
+            for marker in &data.markers {
+                for topic in &marker.topics {
+                    for partition in &topic.partition_indexes {
+                        let partition = TopicPartition::new(topic.name.as_str(), *partition);
+                        env.fire_before_marker(*conn, marker.producer_id, partition);
+                    }
                 }
             }
         }
@@ -91,28 +93,29 @@ impl World {
     }
 
     fn must_wait(&self, event: &ScheduledEvent) -> bool {
-        let (ScheduledEvent::RequestArrives { conn, request, .. }, Some(durable)) =
-            (event, &self.env.durable)
-        else {
-            return false;
+        let Some(durable) = &self.env.durable else { return false };
+        let is_moving = !self.held_markers.moves.is_empty();
+        let ScheduledEvent::RequestArrives { conn, request, .. } = event else {
+            return is_moving && event.is_marker_response();
         };
-        let Request::WriteTxnMarkers(data) = &**request else { return false };
-        if self.env.peer(*conn).is_none() {
-            return false;
-        }
-        let precedes = |(partition, wanted): (&TopicPartition, Option<&str>)| {
+        let data = match &**request {
+            Request::WriteTxnMarkers(data) if self.env.peer(*conn).is_some() => data,
+            Request::EndTxn(_) | Request::InitProducerId(_) => return is_moving,
+            _ => return false,
+        };
+        // The first fault that waits for a marker of one of these transactions decides.
+        let awaited = self.env.scripted_faults.awaited_markers().find(|(partition, wanted)| {
             let mut ids = data
                 .markers
                 .iter()
                 .filter_map(|it| durable.id_awaiting_marker(it.producer_id, partition));
-            !partitions_of(request).contains(partition)
-                && ids.any(|id| wanted.is_none_or(|wanted| wanted == id))
-        };
+            ids.any(|id| wanted.is_none_or(|wanted| wanted == id))
+        });
+        let is_early =
+            awaited.is_some_and(|(partition, _)| !partitions_of(request).contains(partition));
         let is_discarded =
             self.env.now_us < self.held_markers.in_flight_until_us && !self.is_sender_alive(*conn);
-        let is_awaited = !self.held_markers.moves.is_empty()
-            || self.env.scripted_faults.awaited_marker().is_some_and(precedes);
-        is_discarded || (is_awaited && self.phase == RunPhase::Work)
+        is_discarded || is_moving || (is_early && self.phase == RunPhase::Work)
     }
 
     /// Delivers the markers that need not wait any longer. Those of a broker that has crashed are lost.
@@ -130,10 +133,10 @@ impl World {
             !has_moved && env.now_us < until_us
         });
         for event in core::mem::take(&mut self.held_markers.arrivals) {
-            let ScheduledEvent::RequestArrives { conn, .. } = event else {
-                unreachable!("only arrivals are held")
-            };
-            if !self.is_sender_alive(conn) {
+            if let ScheduledEvent::RequestArrives { conn, .. } = event
+                && self.env.peer(conn).is_some()
+                && !self.is_sender_alive(conn)
+            {
                 self.env.note_lost(conn, 0);
             } else if let Some(event) = self.unless_held(event) {
                 self.env.queue.push(self.env.now_us, event);

@@ -246,3 +246,72 @@ fn released_service_keeps_its_broker_only_if_it_can_depend_on_it() {
     let found = ["disk = 'WriteSync'", "response = 'EndTxn'"].map(broker);
     assert_eq!(found, ["kafka with held requests and shared syncs", "kafka"]);
 }
+
+#[test]
+fn fault_that_only_the_final_writes_would_fire_is_stale() {
+    for at in ["state = 'PrepareCommit'", "request = 'EndTxn'"] {
+        assert_complains(
+            &[TRANSFER, &format!("fault = [{{ at = {{ {at} }}, nth = 2, do = 'crash-broker' }}]")],
+            "never fired",
+        );
+    }
+}
+
+#[test]
+fn fault_between_markers_that_are_written_together_is_stale() {
+    let fault = |action: &str| format!("fault = [{{ at = {{ marker = 'p0' }}, do = '{action}' }}]");
+    let client = TRANSFER.replace("send p1", "send p3");
+    assert_complains(
+        &["cluster = { brokers = 3, partitions = 4 }", &client, &fault("crash-broker")],
+        "written together",
+    );
+    assert_complains(&[TRANSFER, &fault("shutdown")], "written together");
+}
+
+#[test]
+fn coordinator_that_moves_before_a_state_has_not_written_it() {
+    for cluster in [WITH_STORE, WITH_BUCKET] {
+        for (state, recoveries, length) in [("PrepareCommit", 0, 2), ("CompleteCommit", 1, 3)] {
+            assert_passes(&[
+                &format!("counts = {{ 'txn.recovery.prepare_commit' = {recoveries} }}"),
+                cluster,
+                TRANSFER,
+                &format!(
+                    "fault = [{{ at = {{ state = '{state}', durable = false }}, do = 'move-coordinator shop' }}]"
+                ),
+                &format!(
+                    "check = [{{ {COMMITTED}, high_watermarks = {{ p0 = {length}, p1 = {length} }} }}]"
+                ),
+            ]);
+        }
+    }
+}
+
+#[test]
+fn marker_fault_of_a_later_transaction_does_not_affect_an_earlier_one() {
+    assert_passes(&[
+        WITH_STORE,
+        "client = [{ kind = 'v2', id = 'pay', ops = ['begin', 'send p0', 'send p1', 'commit'] },
+                   { kind = 'v2', id = 'ship', ops = ['sleep 500', 'begin', 'send p0', 'commit'] }]",
+        "fault = [{ at = { marker = 'p0', id = 'ship' }, do = 'crash-broker coordinator(ship)' },
+                  { at = { marker = 'p1', id = 'pay' }, do = 'crash-broker coordinator(pay)' }]",
+        "check = [{ at = { ms = 400 }, high_watermarks = { p0 = 2, p1 = 3 } }]",
+    ]);
+}
+
+#[test]
+fn partition_that_joins_a_transaction_is_no_new_state() {
+    assert_complains(
+        &[TRANSFER, "fault = [{ at = { state = 'Ongoing' }, nth = 2, do = 'crash-broker' }]"],
+        "never fired",
+    );
+}
+
+#[test]
+fn abandoned_commit_of_a_classic_producer_still_arrives() {
+    let [on_kafka, _] = complaints(&[
+        "client = [{ kind = 'classic', id = 't', ops = ['begin', 'send p0', 'commit within 100', 'abort', 'begin', 'send p0', 'sleep 900', 'abort'] }]",
+        "fault = [{ at = { request = 'EndTxn' }, do = 'delay-request 500' }]",
+    ]);
+    assert!(on_kafka.unwrap().contains("[isolation]"));
+}

@@ -78,3 +78,32 @@ fn counterexample_keeps_an_empty_table() {
     assert!(found.scenario.contains("broker = \"kafka\""), "{}", found.scenario);
     assert!(found.story().unwrap().contains("read_committed"));
 }
+
+#[test]
+fn story_has_the_committed_offsets() {
+    let story = run("client = [{ kind = 'v2', id = 't', ops = ['begin', 'send p0', 'offsets g0 p1 at 5', 'commit'] }]").story.unwrap();
+    assert!(
+        story.contains("offsets g0 p1 at 5: ok")
+            && story.ends_with("g0  committed offset of p1: 5"),
+        "{story}"
+    );
+}
+
+#[test]
+fn story_lasts_until_a_broker_has_recovered() {
+    let text = "seed = 1\nclient = [{ kind = 'v2', id = 't', ops = ['begin', 'send p0', 'send p1', 'commit'] }]\n\
+        fault = [{ at = { marker = 'p0' }, do = 'crash-broker 100000' }]";
+    let story = run(text).story.unwrap();
+    assert!(
+        story.contains("b0 crashes before p1") && story.contains("is running again"),
+        "{story}"
+    );
+}
+
+#[test]
+fn written_checks_keep_line_ends_and_comments() {
+    let text = format!("{SINK}[[check]]\nhidden = [] # Why.\nresults = {{ done = 'ok' }}\n")
+        .replace('\n', "\r\n");
+    let written = Scenario::parse(&text).unwrap().with_written_checks(&text).unwrap();
+    assert!(written.contains("hidden = [\"payment\"] # Why.\r\n"), "{written:?}");
+}

@@ -39,7 +39,9 @@ fn call_name(request: &Request, partitions: &str) -> Option<String> {
         Request::AddOffsetsToTxn(add) => format!("add {}", add.group_id.as_str()),
         Request::Produce(_) => "send ".to_owned(),
         Request::TxnOffsetCommit(commit) => {
-            format!("offsets {} {partitions}", commit.group_id.as_str())
+            let all = commit.topics.iter().flat_map(|topic| &topic.partitions);
+            let offsets = all.map(|it| format!("p{} at {}", it.partition, it.committed_offset));
+            format!("offsets {} {}", commit.group_id.as_str(), Vec::from_iter(offsets).join(", "))
         }
         Request::OffsetCommit(commit) => format!("commit offsets of {}", commit.group_id.as_str()),
         Request::EndTxn(end) => if end.committed { "commit" } else { "abort" }.to_owned(),

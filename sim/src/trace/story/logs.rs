@@ -25,6 +25,8 @@ pub(super) struct Logs {
     logs: ChunkMap<PartitionNumber, Log>,
     /// The offset of each partition from which the simulator's own writes follow.
     pub(super) ends: Vec<i64>,
+    /// The final offset of each group and partition for which the workload has tried to commit one.
+    pub(super) group_offsets: ChunkMap<(u16, PartitionNumber), Option<i64>>,
 }
 
 impl Logs {
@@ -64,7 +66,16 @@ impl Logs {
         let line = |(name, contents, received)| {
             format!("{name:<name_width$}  {contents:<width$}  read_committed: {received}")
         };
-        rows.into_iter().map(line).collect()
+        let groups = self.group_offsets.iter().filter_map(|(&(group, part), offset)| {
+            let offset =
+                offset.map(|at| if at < 0 { "none".to_owned() } else { at.to_string() })?;
+            Some(format!(
+                "{}  committed offset of {}: {offset}",
+                names.group(group),
+                names.partition(part)
+            ))
+        });
+        rows.into_iter().map(line).chain(groups).collect()
     }
 }
 

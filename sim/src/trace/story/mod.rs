@@ -24,6 +24,8 @@ enum Actor {
     /// A client, a broker or a partition, such as `c1`.
     Numbered(String),
     Coordinator(String),
+    /// A partition, and the transactional ID of its marker.
+    Marked(String, String),
     Fault,
 }
 
@@ -162,7 +164,11 @@ impl Story {
             unmarked.retain(|label| label != marker.label);
         }
         self.logs.add_marker(marker.partition, marker.offset);
-        self.push(now_us, Actor::Numbered(marker.label.to_owned()), marker.text());
+        self.push(
+            now_us,
+            Actor::Marked(marker.label.to_owned(), marker.id.unwrap_or("no ID").to_owned()),
+            marker.text(),
+        );
     }
 
     /// Adds an event of the history. `is_observer` says whether the client is one of the simulator's own.
@@ -191,6 +197,18 @@ impl Story {
             | Event::Begun { .. } => {
                 self.end_calls(client);
             }
+            &Event::OffsetAsked { group, part, .. }
+                if !is_observer && self.stage == Stage::Workload =>
+            {
+                self.logs.group_offsets.insert((group, part), None);
+            }
+            &Event::OffsetSeen { group, part, offset, is_final: true, .. } => {
+                self.logs
+                    .group_offsets
+                    .get_mut(&(group, part))
+                    .into_iter()
+                    .for_each(|it| *it = Some(offset));
+            }
             &Event::Decided { commit, .. } => {
                 let decision = if commit { TxnDecision::Commit } else { TxnDecision::Abort };
                 self.note(now_us, &actor, &format!("its database decides: {decision:?}"));
@@ -210,13 +228,17 @@ impl Story {
         let has_one_id = ids.next().is_none_or(|first| ids.all(|id| id == first));
         let rows = Vec::from_iter(lines.iter().map(|line| {
             let actor = match &line.actor {
-                Actor::Numbered(name) => names.apply(name),
+                Actor::Numbered(name) | Actor::Marked(name, _) => names.apply(name),
                 Actor::Coordinator(_) if has_one_id => "coordinator".to_owned(),
                 Actor::Coordinator(id) => format!("coordinator({id:.40})"),
                 Actor::Fault => "FAULT".to_owned(),
             };
             let records = record_list(names, &line.records, "record ");
             let text = format!("{}{records}{}", names.apply(&line.head), names.apply(&line.tail));
+            let text = match &line.actor {
+                Actor::Marked(_, id) if !has_one_id => format!("{id:.40}: {text}"),
+                _ => text,
+            };
             ((line.at_us / 1_000).to_string(), actor, text)
         }));
         let time_width = rows.iter().map(|row| row.0.len()).max().unwrap_or(0);

@@ -263,6 +263,11 @@ impl<K> ClientSession<K> {
         self.conns.values().for_each(|conn| env.network.drop_in_flight_on(*conn));
     }
 
+    /// Lets the requests in flight arrive after their connections have closed.
+    pub(crate) fn keep_in_flight(&self, env: &mut Env) {
+        env.held_requests.kept_open.extend(self.conns.values());
+    }
+
     /// Closes all connections, and removes and returns all calls.
     pub(crate) fn abandon(&mut self, env: &mut Env) -> Vec<ClientCall<K>> {
         for conn in core::mem::take(&mut self.conns).into_values() {

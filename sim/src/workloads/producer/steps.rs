@@ -56,6 +56,12 @@ impl Producer {
             };
             if self.skip && !matches!(op, ClientOp::Resume | ClientOp::Wait(_)) {
                 self.skip = !matches!(op, ClientOp::Commit | ClientOp::Abort);
+                if op == ClientOp::Commit {
+                    env.note_reaction(
+                        self.client,
+                        "commit: not sent, because the producer has restarted",
+                    );
+                }
                 self.ops.pop_front();
                 continue;
             }
@@ -549,6 +555,9 @@ impl Producer {
         if !open.touched && !self.script.values.contains_key(&self.ops.len()) {
             self.open = None;
             return OpProgress::Next;
+        }
+        if !commit && self.ops.front() == Some(&ClientOp::Commit) {
+            env.note_reaction(self.client, "cannot commit after that error, and aborts instead");
         }
         let end = self.writer.end(env, open.txn, commit);
         self.call(env, end);

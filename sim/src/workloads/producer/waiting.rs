@@ -54,6 +54,7 @@ impl Producer {
         }
         env.mark(self.client, StepKind::Note, || "gives up on its commit".to_owned());
         let open = self.open.take();
+        self.session.keep_in_flight(env);
         for call in self.session.abandon(env) {
             self.record_outcome(env, &call, call.failure());
             self.bump |= self.kind == ProducerKind::Classic

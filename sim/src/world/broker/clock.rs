@@ -105,7 +105,7 @@ impl Broker {
     }
 
     pub(in crate::world) fn pause_for(&mut self, env: &mut Env, us: u64) {
-        self.trace_heading(env, StepKind::Fault, || format!("is paused for {us} us"));
+        self.trace_heading(env, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
         self.paused_until_us = env.now_us + us;
     }
 

@@ -86,6 +86,7 @@ impl Broker {
         env: &mut Env,
         write: &mut JournalWrite,
     ) -> Option<(usize, FiredFault)> {
+        let all = Vec::from_iter(write.turns.iter().flat_map(|(_, records)| records).cloned());
         let mut earlier = Vec::new();
         for (turn, (_, records)) in write.turns.iter().enumerate() {
             for (at, record) in records.iter().enumerate() {
@@ -97,6 +98,9 @@ impl Broker {
                             (true, true) => &records[..at],
                             (true, false) => &records[at + 1..],
                             (false, true) => &earlier[..],
+                            (false, false) if fired.action.needs_exact_state() => {
+                                &all[earlier.len() + 1..]
+                            }
                             (false, false) => &[],
                         };
                         match record.check_separate(shared) {
@@ -184,6 +188,13 @@ impl Broker {
                             && action.broker == Some(self.index) =>
                     {
                         own_crash = Some(action);
+                    }
+                    // A broker with a bucket completes its writes before it hands a partition over.
+                    Ok(action) if action.is_move() && env.has_bucket() => {
+                        env.scripted_faults.set_effect(
+                            fired,
+                            Err("the broker had begun that write, and completes it before a move"),
+                        );
                     }
                     Ok(_) => env.scripted_faults.defer(fired),
                     Err(reason) => env.scripted_faults.set_effect(fired, Err(reason)),

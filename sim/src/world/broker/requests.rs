@@ -164,6 +164,7 @@ impl Broker {
         }
         let key = RequestKey { conn, corr };
         if env.was_reset(conn) && (late_produce || !may_be_late(env, key, &request, version)) {
+            env.note_discarded(conn, api_name(&request));
             return env.note_lost(conn, corr);
         }
         self.accept_connections(env);

@@ -72,16 +72,19 @@ impl World {
         }
     }
 
+    /// Returns whether the scenario's transactions complete before the simulator adds its own.
+    pub(super) fn awaits_end(&self) -> bool {
+        let observations = &self.env.observations;
+        observations.awaits_transactions
+            || observations.points.iter().any(|pending| pending.point == CheckPoint::End)
+    }
+
     /// Takes the snapshot for the checks at the end, before the liveness check adds transactions of
     /// its own. Returns `false` while it waits for the scenario's transactions to complete.
     pub(super) fn observe_end(&mut self) -> bool {
-        let has_checks =
-            self.env.observations.points.iter().any(|pending| pending.point == CheckPoint::End);
-        if !has_checks && !self.env.observations.awaits_transactions {
+        if !self.awaits_end() {
             return true;
         }
-        // A broker that a fault keeps down for long has its time after its restart.
-        self.phase_began_us = self.phase_began_us.max(self.env.observations.idle.restart_us);
         let snapshot = self.snapshot(None);
         let timeout_us = u64::try_from(self.timeout_ms).unwrap_or(0) * 1_000;
         let is_late = self.env.now_us > self.phase_began_us + timeout_us + SETTLE_US;

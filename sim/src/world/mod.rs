@@ -730,6 +730,10 @@ impl World {
         let is_cut_short = !self.producers_done();
         self.env.observations.stop_following_ops(is_cut_short);
         self.enter(RunPhase::WindDown);
+        if self.awaits_end() {
+            // A broker that a fault keeps down for long has its time after its restart.
+            self.phase_began_us = self.phase_began_us.max(self.env.observations.idle.restart_us);
+        }
         self.env.trace.update_story(|story| story.is_winding_down = true);
         // Pauses are not cut short: a client or broker that resumed early would receive the
         // deferred events out of order.

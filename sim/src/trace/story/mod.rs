@@ -202,6 +202,10 @@ impl Story {
             {
                 self.logs.group_offsets.insert((group, part), None);
             }
+            // The final read would show the result of the simulator's own writes.
+            &Event::OffsetAsked { group, part, .. } if self.stage == Stage::Finishing => {
+                self.logs.group_offsets.remove(&(group, part));
+            }
             &Event::OffsetSeen { group, part, offset, is_final: true, .. } => {
                 self.logs
                     .group_offsets

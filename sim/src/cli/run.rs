@@ -198,9 +198,14 @@ pub(super) fn replay(
                 }
                 results.add_runs(1, &run.marks);
                 results.account.add(&run.account);
+                let problem = problem_of(&scenario, &run);
+                if let (Some(problem), None, Some(timeline)) =
+                    (&problem, &run.failure, &mut run.timeline)
+                {
+                    timeline.add_violation("scenario", &problem.message);
+                }
                 let written =
                     write_page(page, &scenario.title, command.clone(), broker.clone(), &mut run);
-                let problem = problem_of(&scenario, &run);
                 if problem.is_some() || is_verbose() {
                     for difference in scenario.differences(&results.commit, &run) {
                         say!("  note: {difference}");

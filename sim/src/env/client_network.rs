@@ -134,6 +134,10 @@ impl ClientNetwork {
         self.links.get(&conn).is_some_and(|link| link.client_open && link.to_broker_us > now_us)
     }
 
+    pub(crate) fn last_arrival_us(&self, conn: ConnId) -> u64 {
+        self.links.get(&conn).map_or(0, |link| link.to_broker_us)
+    }
+
     pub(super) fn was_reset(&self, conn: ConnId) -> bool {
         // An unknown connection is already closed. Its request was deferred by a pause.
         self.links.get(&conn).is_none_or(|link| link.reset)

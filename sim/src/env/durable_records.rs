@@ -26,7 +26,7 @@ use verdict_core::wire::Request;
 const PROMPT_US: u64 = 600_000;
 
 const SHARED_MARKERS: &str =
-    "two markers are written together, because one broker leads both partitions";
+    "two markers are written together, because one broker has both partitions or groups";
 
 /// A record that concerns a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -240,11 +240,16 @@ impl Env {
         }
     }
 
-    /// Fires the moves that precede the state to which a request or a response leads. Once a broker with a bucket
-    /// has that input, it writes the state before it moves.
-    pub(crate) fn fire_moves_before(&mut self, event: &ScheduledEvent) {
+    /// Fires the faults before the state to which a request or a response leads, unless they can still prevent its write.
+    pub(crate) fn fire_before_state(&mut self, event: &ScheduledEvent) {
         use TxnState::{CompleteAbort, CompleteCommit, Ongoing, PrepareAbort, PrepareCommit};
-        let Some(durable) = self.durable.as_ref().filter(|_| self.has_bucket()) else { return };
+        let Some(durable) = &self.durable else { return };
+        let has_bucket = self.has_bucket();
+        let broker = match *event {
+            ScheduledEvent::RequestArrives { conn, .. } => self.broker_of(conn),
+            ScheduledEvent::ClusterInput { broker, .. } => broker,
+            _ => return,
+        };
         for (id, txn) in &durable.transactions {
             let next = match (event.as_request(), txn.recorded.state) {
                 (Some(Request::EndTxn(end)), Ongoing) if end.transactional_id.as_str() == &**id => {
@@ -268,7 +273,8 @@ impl Env {
                 }
                 _ => continue,
             };
-            self.scripted_faults.moves_before(next, id);
+            self.scripted_faults
+                .before_state(next, id, broker, |action| action.lets_writes_complete(has_bucket));
         }
     }
 

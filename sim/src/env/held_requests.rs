@@ -64,6 +64,7 @@ impl Env {
         at_us: u64,
     ) {
         let conn = self.cluster_mut().peers.reopen(peer);
+        self.observations.await_arrival(at_us);
         self.held_requests.on_release(conn);
         self.queue.push(at_us, ScheduledEvent::RequestArrives { conn, corr: 0, version, request });
     }

@@ -381,6 +381,7 @@ impl Env {
         if let Some(Action { fault: Fault::DuplicateRequest, us, .. }) = scripted {
             let copy = self.send_duplicate(client, version, &request, latency_us + us + 1);
             self.observations.on_release(RequestKey { conn, corr }, copy);
+            self.observations.await_arrival(self.now_us + us);
             repeated = true;
         }
         // The client's own retry is the copy, and this request becomes the stale one.

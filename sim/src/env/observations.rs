@@ -182,6 +182,12 @@ impl Observations {
         }
     }
 
+    /// Keeps the workload running until a broker has handled a late request.
+    pub(crate) fn await_arrival(&mut self, at_us: u64) {
+        const HANDLING_US: u64 = 200_000;
+        self.scripts_end_us = self.scripts_end_us.max(at_us + HANDLING_US);
+    }
+
     /// Attributes the response to a released request to the operation that sent it.
     pub(crate) fn on_release(&mut self, held: RequestKey, released: RequestKey) {
         if let Some(&op) = self.requests.get(&(held.conn, held.corr)) {

@@ -133,6 +133,18 @@ impl Env {
         }
     }
 
+    /// Adds to the story what a broker does with a write whose client has closed the connection.
+    pub(crate) fn note_late_write(&mut self, conn: ConnId, api: &str, verb: &str) {
+        let is_late = || is_write_api(api) && !self.network.is_open(conn);
+        if let Some(client) =
+            self.trace.timeline().and_then(|_| self.network.client_of(conn)).filter(|_| is_late())
+        {
+            let (broker, text) =
+                (format!("b{}", self.broker_of(conn)), format!("{verb} a late {api} of c{client}"));
+            self.trace.update_story(|story| story.note(self.now_us, &broker, &text));
+        }
+    }
+
     /// Adds a client's reaction to an error to the story.
     pub(crate) fn note_reaction(&mut self, client: ClientId, text: &str) {
         self.trace.update_story(|story| story.note(self.now_us, &format!("c{client}"), text));

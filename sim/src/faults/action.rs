@@ -106,6 +106,16 @@ impl Action {
             )
     }
 
+    /// Returns whether a broker completes the writes that it has begun, despite this action.
+    pub(crate) const fn lets_writes_complete(&self, has_bucket: bool) -> bool {
+        // Without a bucket, the store rejects the write of a former leader.
+        if self.is_move() {
+            has_bucket
+        } else {
+            self.needs_exact_state() && !matches!(self.fault, Fault::CrashBroker)
+        }
+    }
+
     /// Says what happens to the message or the operation that has triggered the action.
     pub(crate) fn message_story(&self, subject: &str) -> String {
         let ms = self.us / 1_000;

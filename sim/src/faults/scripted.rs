@@ -436,6 +436,10 @@ impl ScriptedFaults {
         waiting.filter(|fault| matches!(fault.at, FaultTrigger::Durable { .. }))
     }
 
+    pub(crate) fn has_record_trigger(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.at, FaultTrigger::Durable { .. }))
+    }
+
     pub(crate) fn awaits_record(&self) -> bool {
         self.waiting_for_records().next().is_some()
     }
@@ -452,14 +456,25 @@ impl ScriptedFaults {
         })
     }
 
-    /// Fires the moves that precede a state, before the coordinator receives what leads to it.
-    pub(crate) fn moves_before(&mut self, state: TxnState, owner: &str) {
+    /// Fires the faults before a state for which `is_wanted` holds. By default they act on this broker.
+    pub(crate) fn before_state(
+        &mut self,
+        state: TxnState,
+        owner: &str,
+        broker: usize,
+        is_wanted: impl Fn(&Action) -> bool,
+    ) {
+        let earlier = self.due.len();
         self.fire(|fault| {
-            fault.action.is_move()
+            is_wanted(&fault.action)
                 && fault.is_next()
                 && matches!(&fault.at, FaultTrigger::Durable { point, id, is_before: true }
                     if *point == TxnPoint::State(state) && id.as_deref().is_none_or(|id| id == owner))
         });
+        self.due
+            .iter_mut()
+            .skip(earlier)
+            .for_each(|fired| _ = fired.action.broker.get_or_insert(broker));
     }
 
     /// Returns the faults that a record fires. By default they act on the broker that writes it.

@@ -9,7 +9,7 @@ use crate::env::names::Names;
 use crate::faults::Fault;
 use crate::faults::choices::ChoiceSource;
 use crate::faults::event_log::EventLog;
-use crate::faults::scripted::ScriptedFaults;
+use crate::faults::scripted::{ScriptedFault, ScriptedFaults};
 use crate::oracles::{Account, Violation};
 use crate::trace::Trace;
 use crate::world::World;
@@ -95,14 +95,27 @@ impl Scenario {
         self.world_of(RunId { seed, variant: 0 }, trace)
     }
 
-    fn world_of(&self, id: RunId, trace: Trace) -> Result<World, String> {
-        let choices = id.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
+    fn faults_of(&self, mut variant: u64) -> Vec<ScriptedFault> {
         let mut faults = self.scripted_faults.clone();
-        let mut variant = id.variant;
         for (fault, window) in faults.iter_mut().zip(&self.runs.windows) {
             fault.nth += variant % window;
             variant /= window;
         }
+        faults
+    }
+
+    /// Returns the `nth` of each fault in the first variant that fails, or else in the first.
+    pub(super) fn telling_occurrences(&self) -> impl Iterator<Item = u64> {
+        let failing =
+            (self.runs.variants() > 1).then(|| self.runs_of_seed(0).find(FinishedRun::has_failed));
+        self.faults_of(failing.flatten().map_or(0, |run| run.id.variant))
+            .into_iter()
+            .map(|fault| fault.nth)
+    }
+
+    fn world_of(&self, id: RunId, trace: Trace) -> Result<World, String> {
+        let choices = id.seed.map_or_else(ChoiceSource::all_default, ChoiceSource::seeded);
+        let faults = self.faults_of(id.variant);
         let world = World::new(self.plan.clone(), choices, trace, ScriptedFaults::new(faults))?;
         let world = world.with_driver_features(self.driver_features);
         let world = world.with_observations(self.observations.clone());

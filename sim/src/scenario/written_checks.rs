@@ -36,13 +36,16 @@ impl Scenario {
         let mut observed = self.without_checks();
         observed.observations.observe_only(CheckPoint::End);
         let mut values = None;
-        observed.run_with(Trace::quiet(), |world| {
+        let run = observed.run_with(Trace::quiet(), |world| {
             match &self.steps {
                 Some(steps) => _ = super::step::run(world, steps),
                 None => world.run(),
             }
             values = self.outcome_values(world);
         });
+        if let Some(problem) = run.unused_pins.first() {
+            return Err(failed(&format!("the file is stale: {problem}")));
+        }
         let values = values.ok_or_else(|| failed("the run did not reach its end"))?;
         let mut file: DocumentMut = text.parse().expect("the text has been parsed as a scenario");
         let tables = file.entry("check").or_insert_with(|| ArrayOfTables::new().into());

@@ -72,7 +72,7 @@ impl World {
         if !env.scripted_faults.awaits_record() || env.scripted_faults.has_due() {
             return false;
         }
-        env.fire_moves_before(event);
+        env.fire_before_state(event);
         if let ScheduledEvent::RequestArrives { conn, request, .. } = event
             && let Request::WriteTxnMarkers(data) = &**request
             && env.peer(*conn).is_some()

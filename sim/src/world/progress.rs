@@ -5,6 +5,7 @@
 //! outage until the next commit. Lost and duplicate messages, and crashes within transactions,
 //! continue.
 
+use super::broker::Broker;
 use super::{RunPhase, World};
 use crate::env::long_outage::LongOutage;
 use crate::history::{Event, OpOutcome, ShareEvent};
@@ -83,8 +84,11 @@ impl World {
         if !pacing.is_enabled() {
             // A broker can respond before it writes the records that a fault waits for.
             let awaits_record = || {
-                self.env.scripted_faults.awaits_record()
-                    && self.env.durable.as_ref().is_some_and(|it| it.has_unfinished())
+                let faults = &self.env.scripted_faults;
+                (faults.awaits_record()
+                    && self.env.durable.as_ref().is_some_and(|it| it.has_unfinished()))
+                    || (faults.has_record_trigger()
+                        && self.brokers.iter().any(Broker::is_about_to_crash))
             };
             return is_late
                 || (self.producers_done() && !awaits_record() && self.held_markers.is_empty());

@@ -315,3 +315,24 @@ fn abandoned_commit_of_a_classic_producer_still_arrives() {
     ]);
     assert!(on_kafka.unwrap().contains("[isolation]"));
 }
+
+#[test]
+fn coordinator_that_is_paused_before_its_decision_has_not_written_it() {
+    assert_passes(&[
+        "counts = { 'txn.recovery.prepare_commit' = 0 }",
+        WITH_BUCKET,
+        TRANSFER,
+        "fault = [{ at = { state = 'PrepareCommit', durable = false }, do = 'pause-broker coordinator(shop) 2000' }]",
+        "check = [{ at = { ms = 1000 }, transactions = { shop = 'Ongoing' } }]",
+    ]);
+}
+
+#[test]
+fn four_brokers_separate_the_markers_of_two_partitions_and_a_group() {
+    assert_passes(&[
+        "cluster = { brokers = 4, bucket = true }",
+        &TRANSFER.replace("'commit", "'offsets g0 p0', 'commit"),
+        "fault = [{ at = { marker = 'g0' }, do = 'crash-broker coordinator(shop)' }]",
+        &format!("check = [{{ {COMMITTED}, high_watermarks = {{ p0 = 2, p1 = 2 }} }}]"),
+    ]);
+}

@@ -107,3 +107,18 @@ fn written_checks_keep_line_ends_and_comments() {
     let written = Scenario::parse(&text).unwrap().with_written_checks(&text).unwrap();
     assert!(written.contains("hidden = [\"payment\"] # Why.\r\n"), "{written:?}");
 }
+
+#[test]
+fn story_has_a_request_that_arrives_after_the_last_operation() {
+    let text = "client = [{ kind = 'v2', id = 't', ops = ['begin', 'send p0', 'commit within 100'] }]\n\
+        fault = [{ at = { request = 'EndTxn' }, do = 'delay-request 400' }]";
+    let story = run(text).story.unwrap();
+    assert!(story.contains("receives a late EndTxn of t") && story.contains("[COMMIT]"), "{story}");
+}
+
+#[test]
+fn stale_file_gets_no_checks() {
+    let text = format!("{SINK}[[fault]]\nat = {{ state = 'PrepareCommit' }}\ndo = 'crash-broker'");
+    let error = Scenario::parse(&text).unwrap().with_written_checks(&text).unwrap_err();
+    assert!(error.to_string().contains("stale"), "{error}");
+}

@@ -30,13 +30,23 @@ macro_rules! entry {
     };
 }
 
+/// Delivers the first EndTxn within the next transaction. Version 2 has no AddPartitionsToTxn.
+const LATE_END_TXN: &str = "[[fault]]\nat = { request = 'EndTxn' }\ndo = 'hold-request'\n\
+    [[fault]]\nat = { response = 'Produce' }\nnth = 2\ndo = 'release-request'";
+
 pub(super) const ENTRIES: [Entry; 21] = [
     entry!("duplicate", "idempotence"),
     entry!("partial-write", "a transaction"),
     entry!("hanging-transaction", "partition verification"),
     entry!("late-offset-commit", "partition verification"),
-    entry!("torn-transaction", "transaction version 2"),
-    entry!("aborted-read", "transaction version 2"),
+    Entry {
+        protected_faults: Some(LATE_END_TXN),
+        ..entry!("torn-transaction", "transaction version 2")
+    },
+    Entry {
+        protected_faults: Some(LATE_END_TXN),
+        ..entry!("aborted-read", "transaction version 2")
+    },
     entry!("late-marker", "WriteTxnMarkers v2"),
     entry!("zombie-consumer", "group metadata in the commit"),
     entry!("unstable-offset", "require_stable"),

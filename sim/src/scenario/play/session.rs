@@ -60,7 +60,13 @@ fn single_run(text: &str, profile: Option<BrokerProfile>) -> Result<String, Play
     profile.inspect(|profile| profile.select_in(&mut file));
     file.retain(|key, _| !["runs", "min_reached", "expect_on_server"].contains(&key));
     let faults = file.get_mut("fault").and_then(toml::Value::as_array_mut).into_iter().flatten();
-    faults.filter_map(toml::Value::as_table_mut).for_each(|fault| _ = fault.remove("within"));
+    for (fault, nth) in
+        faults.filter_map(toml::Value::as_table_mut).zip(original.telling_occurrences())
+    {
+        if fault.remove("within").is_some() {
+            fault.insert("nth".to_owned(), (nth as i64).into());
+        }
+    }
     Ok(file.to_string())
 }
 

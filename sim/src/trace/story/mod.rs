@@ -101,7 +101,7 @@ impl Story {
     }
 
     pub(crate) fn new_leader(&mut self, now_us: u64, partition: &str, text: &str) {
-        if !self.is_winding_down {
+        if !self.is_winding_down || !self.unmarked.is_empty() {
             self.note(now_us, partition, text);
         }
     }

@@ -265,7 +265,10 @@ impl<K> ClientSession<K> {
 
     /// Lets the requests in flight arrive after their connections have closed.
     pub(crate) fn keep_in_flight(&self, env: &mut Env) {
-        env.held_requests.kept_open.extend(self.conns.values());
+        for &conn in self.conns.values() {
+            env.held_requests.kept_open.push(conn);
+            env.observations.await_arrival(env.network.last_arrival_us(conn));
+        }
     }
 
     /// Closes all connections, and removes and returns all calls.

@@ -17,6 +17,8 @@ use crate::env::durable_records::{TxnRecord, journal_position};
 use crate::faults::Fault;
 use crate::faults::scripted::FiredFault;
 
+const WRITE_HAS_BEGUN: &str = "the broker had begun that write, which only a crash can prevent";
+
 /// A journal write whose turns are not known to be durable.
 #[derive(Clone, Debug)]
 pub(super) struct JournalWrite {
@@ -39,6 +41,10 @@ fn frames(bytes: Bytes) -> impl Iterator<Item = JournalFrame> {
 }
 
 impl Broker {
+    pub(in crate::world) const fn is_about_to_crash(&self) -> bool {
+        self.crash_when_done.is_some()
+    }
+
     fn records_of(&self, frame: &JournalFrame) -> Vec<TxnRecord> {
         let view = self.node.as_ref().expect("a running node submitted the write").view();
         let records = frame.entries.iter().filter_map(|entry| {
@@ -105,6 +111,9 @@ impl Broker {
                         };
                         match record.check_separate(shared) {
                             Ok(()) if is_crash && crash.is_none() => crash = Some(fired),
+                            Ok(()) if is_before && fired.action.lets_writes_complete(false) => {
+                                env.scripted_faults.set_effect(fired, Err(WRITE_HAS_BEGUN));
+                            }
                             Ok(()) if is_before => env.scripted_faults.defer(fired),
                             Ok(()) => write.waiting.push(fired),
                             shares => env.scripted_faults.set_effect(fired, shares),
@@ -189,12 +198,11 @@ impl Broker {
                     {
                         own_crash = Some(action);
                     }
-                    // A broker with a bucket completes its writes before it hands a partition over.
-                    Ok(action) if action.is_move() && env.has_bucket() => {
-                        env.scripted_faults.set_effect(
-                            fired,
-                            Err("the broker had begun that write, and completes it before a move"),
-                        );
+                    Ok(action)
+                        if action.lets_writes_complete(env.has_bucket())
+                            && (action.is_move() || action.broker == Some(self.index)) =>
+                    {
+                        env.scripted_faults.set_effect(fired, Err(WRITE_HAS_BEGUN));
                     }
                     Ok(_) => env.scripted_faults.defer(fired),
                     Err(reason) => env.scripted_faults.set_effect(fired, Err(reason)),

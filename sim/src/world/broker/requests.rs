@@ -186,6 +186,7 @@ impl Broker {
         if let Some(client) = env.network.client_of(conn) {
             env.scripted_faults.arrival(api_name(&request), client);
         }
+        env.note_late_write(conn, api_name(&request), "receives");
         env.records_deleted |= matches!(&*request, Request::DeleteRecords(_));
         let connection = self.conns.entry(conn).or_default();
         // Like a producer's linger time, this lets the first batches of a transaction share a request.
@@ -367,6 +368,7 @@ impl Broker {
     pub(super) fn disconnect(&mut self, env: &mut Env, id: RequestId, reason: &str) {
         let Some(request) = self.finish(env, id) else { return };
         self.trace_line(env, || format!("closes connection {}: {reason}", request.conn.0));
+        env.note_late_write(request.conn, request.api, "rejects");
         if !self.is_serving_normally() {
             // A real client has awaited ApiVersions first, so this close fails its attempt to connect.
             if self.conns.get(&request.conn).is_some_and(|state| !state.has_responded) {

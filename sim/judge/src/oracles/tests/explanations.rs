@@ -40,7 +40,7 @@ fn lost_record(app: u64) -> HistoryBuilder {
 #[test]
 fn lost_record_is_explained_with_only_its_own_events() {
     let expected = "\
-O1: [durability] record 5 was acknowledged at offset 0, but is missing from the log
+[durability] record 5 was acknowledged at offset 0, but is missing from the log
   invariant: An acknowledged record stays in the log until retention, deletion or compaction removes it.
   expected:  record 5 in the final log
   observed:  the final log does not contain it

@@ -7,7 +7,7 @@ use verdict_core::io::ConnId;
 use verdict_core::types::{CONSUMER_OFFSETS_TOPIC, TopicPartition};
 use verdict_core::wire::{Request, Response, TxnOffsetCommitPartition};
 
-use crate::history::PartitionNumber;
+use crate::history::{ClientId, PartitionNumber};
 
 /// The main topic, which the oracles check.
 pub(crate) const TOPIC: &str = "t";
@@ -30,6 +30,14 @@ pub(crate) struct RequestKey {
     pub(crate) conn: ConnId,
     /// The correlation ID.
     pub(crate) corr: u32,
+}
+
+/// Identifies an operation of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OpKey {
+    pub(crate) client: ClientId,
+    /// The length of the producer's queue while this operation is at its front.
+    pub(crate) remaining: usize,
 }
 
 /// Returns the name of the main topic without allocating.

@@ -15,7 +15,6 @@ pub(crate) mod holds;
 mod idle_requests;
 pub(crate) mod late_requests;
 pub(crate) mod long_outage;
-pub(crate) mod names;
 pub(crate) mod observations;
 pub(crate) mod reads;
 pub(crate) mod register;

@@ -5,19 +5,11 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::io::ConnId;
 use verdict_core::marks::Mark;
 
-use crate::env::names::Names;
 use crate::env::snapshot::Snapshot;
 use crate::history::{ClientId, Event, PartitionNumber, TxnNumber};
 use crate::marks;
-use crate::requests::RequestKey;
-
-/// Identifies an operation of a producer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct OpKey {
-    pub(crate) client: ClientId,
-    /// The length of the producer's queue while this operation is at its front.
-    pub(crate) remaining: usize,
-}
+use crate::requests::{OpKey, RequestKey};
+use crate::trace::names::Names;
 
 /// The requests and responses of one operation.
 #[derive(Clone, Debug, Default)]

@@ -8,8 +8,8 @@ use crate::faults::scripted::is_write_api;
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::requests::{RequestKey, partition_list, partitions_in_response};
-use crate::trace::story::result_of;
 use crate::trace::timeline::ApiResponse;
+use crate::trace::timeline::story::result_of;
 use verdict_core::io::ConnId;
 
 impl Env {

@@ -8,11 +8,10 @@ use verdict_core::types::TopicPartition;
 use verdict_faults::Site;
 
 use super::event_log::{Anchor, EventLog, LoggedEvent, ProtocolEvent};
-use crate::env::observations::OpKey;
 use crate::faults::{Action, Fault};
 use crate::history::ClientId;
 use crate::marks;
-use crate::requests::{partitions_in_response, partitions_of};
+use crate::requests::{OpKey, partitions_in_response, partitions_of};
 use verdict_core::wire::{Request, Response};
 
 /// The name of the bucket operation that stands for a commit to the simulator's store, in a cluster

@@ -9,9 +9,10 @@ use super::clients::{NamedOp, ScenarioClients};
 use super::cluster::ClusterSettings;
 use super::format::{CheckEntry, NumberOrName, PointEntry, Text};
 use super::source::{MS_MAX, ParseError, ParseResult, line_of, mark, number, resolve};
-use crate::env::observations::{CheckPoint, OpKey};
+use crate::env::observations::CheckPoint;
 use crate::env::snapshot::GroupPartition;
 use crate::history::{ClientId, PartitionNumber};
+use crate::requests::OpKey;
 use crate::workloads::{Client, ClientOp, ShareConsumer, StreamsMember};
 
 /// The results of an operation other than an error code.

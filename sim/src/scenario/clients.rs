@@ -13,8 +13,8 @@ use super::source::{
 use super::topics::{Topology, check_own_name};
 use super::{ScenarioError, background, members, services};
 use crate::env::client_library::ClientLibrary;
-use crate::env::observations::OpKey;
 use crate::history::ClientId;
+use crate::requests::OpKey;
 use crate::workloads;
 use crate::workloads::admin::script::AdminOp;
 use crate::workloads::share::script::ShareOp;

@@ -8,12 +8,13 @@ use super::checks::{
     ABORTED, Check, Expectation, Expected, ExpectedOffset, NO_RESPONSE, NOT_SENT, OK, Visibility,
 };
 use super::clients::NamedOp;
-use crate::env::observations::{CheckPoint, Observations, ObservedOp, OpKey};
+use crate::env::observations::{CheckPoint, Observations, ObservedOp};
 use crate::env::snapshot::{PartitionSnapshot, Snapshot};
 use crate::history::{
     BatchKind, ClientId, Event, History, HistoryEntry as Entry, ObservedBatch, ObservedFetch,
     OpOutcome, PartitionNumber, ShareEvent, TxnNumber, deliver,
 };
+use crate::requests::OpKey;
 use crate::workloads::ClientOp;
 use crate::world::World;
 

@@ -5,13 +5,13 @@ use super::format::{ClusterStart, ScenarioFile};
 use super::random::fault_named;
 use super::source::{ParseError, ParseResult, number};
 use super::{CHECKS_ORACLE, Scenario};
-use crate::env::names::Names;
 use crate::faults::Fault;
 use crate::faults::choices::ChoiceSource;
 use crate::faults::event_log::EventLog;
 use crate::faults::scripted::{ScriptedFault, ScriptedFaults};
 use crate::oracles::{Account, Violation};
 use crate::trace::Trace;
+use crate::trace::names::Names;
 use crate::world::World;
 use crate::world::run::{RunFailure, RunResult, drive_world};
 

@@ -6,8 +6,8 @@ use toml::Spanned;
 use super::clients::check_name;
 use super::format::{ClientEntry, ScenarioFile, Text};
 use super::source::{ParseError, ParseResult, number, resolve};
-use crate::env::names::Names;
 use crate::history::ClientId;
+use crate::trace::names::Names;
 use crate::workloads::NamedTopic;
 
 const PARTITIONS_MAX: u16 = 100;

@@ -2,13 +2,13 @@
 //!
 //! Every event is mixed into a rolling 64-bit hash. Text is formatted only if tracing is enabled.
 
-pub(crate) mod story;
+pub(crate) mod names;
 pub(crate) mod timeline;
 
 use verdict_page::Timeline;
 
-use self::story::Story;
 use self::timeline::TimelineBuilder;
+use self::timeline::story::Story;
 
 /// The trace of one run.
 #[derive(Clone, Debug)]

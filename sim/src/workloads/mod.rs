@@ -52,9 +52,9 @@ use self::spec::{Keys, Setup, Spec};
 pub(crate) use self::streams::StreamsMember;
 pub(crate) use self::two_phase::TwoPhaseClient;
 use crate::env::Env;
-use crate::env::names::Names;
 use crate::faults::choices::ChoiceSource;
 use crate::history::ClientId;
+use crate::trace::names::Names;
 use crate::trace::timeline::ClientRole;
 
 /// Builds a client from its `[[client]]` table.

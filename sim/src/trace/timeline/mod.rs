@@ -9,6 +9,7 @@ pub(crate) mod display;
 mod events;
 pub(crate) mod labels;
 mod nodes;
+pub(crate) mod story;
 pub(crate) mod transactions;
 
 use verdict_collections::{ChunkMap, ChunkSet};
@@ -19,10 +20,10 @@ use verdict_page::{DeliveryStatus, LaneId, LaneKind, StepId, StepKind, Timeline}
 use self::bucket::BucketLane;
 use self::events::TransactionIndex;
 use self::nodes::ObservedBrokers;
-use super::story::Story;
-use crate::env::names::Names;
+use self::story::Story;
 use crate::history::{ClientId, PartitionNumber, TxnNumber};
 use crate::requests::RequestKey;
+use crate::trace::names::Names;
 
 /// One incarnation of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,9 +9,8 @@ use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
 use crate::env::Env;
-use crate::env::observations::OpKey;
 use crate::history::{ClientId, OpOutcome};
-use crate::requests::RequestKey;
+use crate::requests::{OpKey, RequestKey};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallState {

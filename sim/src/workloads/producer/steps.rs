@@ -6,10 +6,9 @@ use super::ops::{ClientOp, MAX_BATCH_RECORDS};
 use super::responses::NO_COORDINATOR_EPOCH;
 use super::{LivenessCheck, OpenTransaction, Producer, ProducerCall, ProducerKind};
 use crate::env::Env;
-use crate::env::observations::OpKey;
 use crate::history::{Event, PartitionNumber};
 use crate::requests as ask;
-use crate::requests::{ProducerIdAndEpoch, SIDE_TOPIC};
+use crate::requests::{OpKey, ProducerIdAndEpoch, SIDE_TOPIC};
 use crate::workloads::client::records::{BatchProducer, batch, validated};
 use crate::workloads::client::transaction::{NewBatch, TxnCall, TxnRequest};
 

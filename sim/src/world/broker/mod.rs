@@ -47,7 +47,7 @@ use crate::faults::{Action, Fault};
 use crate::history::{Event, Exemption};
 use crate::marks;
 use crate::trace::TraceEventKind;
-use crate::trace::story::Story;
+use crate::trace::timeline::story::Story;
 
 /// The restart delay of a broker that stays down until it is restarted by hand.
 pub(super) const NO_RESTART: u64 = u64::MAX;

@@ -12,9 +12,9 @@ use verdict_core::types::TxnDecision;
 use self::calls::OpenCall;
 pub(crate) use self::calls::result_of;
 use self::logs::Logs;
-use super::timeline::transactions::{Transition, WrittenMarker};
-use crate::env::names::Names;
+use super::transactions::{Transition, WrittenMarker};
 use crate::history::{ClientId, Event, OpOutcome, deliver};
+use crate::trace::names::Names;
 
 /// A longer story keeps this many lines from its start, and as many from its end.
 const HALF_LINES_MAX: usize = 60;
@@ -70,7 +70,7 @@ impl Story {
     }
 
     /// Ends the workload. `ends` are the log end offsets of the partitions.
-    pub(super) fn end(&mut self, ends: Vec<i64>) {
+    pub(in crate::trace) fn end(&mut self, ends: Vec<i64>) {
         if self.stage == Stage::Workload {
             self.stage = Stage::Finishing;
             self.logs.ends = ends;
@@ -112,7 +112,7 @@ impl Story {
         }
     }
 
-    pub(super) fn broker_crash(&mut self, now_us: u64, broker: usize) {
+    pub(in crate::trace) fn broker_crash(&mut self, now_us: u64, broker: usize) {
         self.crash = Some((now_us, broker));
     }
 
@@ -135,7 +135,7 @@ impl Story {
         self.stage == Stage::Workload || id.is_some_and(|id| self.unmarked.contains_key(id))
     }
 
-    pub(super) fn transition(&mut self, now_us: u64, transition: Transition<'_>) {
+    pub(in crate::trace) fn transition(&mut self, now_us: u64, transition: Transition<'_>) {
         let id = transition.id;
         if !self.follows(Some(id)) {
             return;
@@ -150,13 +150,13 @@ impl Story {
         }
     }
 
-    pub(super) fn coordinator(&mut self, now_us: u64, id: &str, text: &str) {
+    pub(in crate::trace) fn coordinator(&mut self, now_us: u64, id: &str, text: &str) {
         if self.follows(Some(id)) {
             self.push(now_us, Actor::Coordinator(id.to_owned()), text.to_owned());
         }
     }
 
-    pub(super) fn marker(&mut self, now_us: u64, marker: &WrittenMarker<'_>) {
+    pub(in crate::trace) fn marker(&mut self, now_us: u64, marker: &WrittenMarker<'_>) {
         if !self.follows(marker.id) {
             return;
         }
@@ -172,7 +172,7 @@ impl Story {
     }
 
     /// Adds an event of the history. `is_observer` says whether the client is one of the simulator's own.
-    pub(super) fn event(
+    pub(in crate::trace) fn event(
         &mut self,
         now_us: u64,
         client: ClientId,
@@ -222,7 +222,7 @@ impl Story {
     }
 
     /// Returns the text, without a final newline. `ends` apply if the run has ended during its workload.
-    pub(super) fn text(&mut self, names: &Names, ends: Vec<i64>) -> String {
+    pub(in crate::trace) fn text(&mut self, names: &Names, ends: Vec<i64>) -> String {
         self.end(ends);
         let lines = Vec::from_iter(self.lines.iter().flatten());
         let mut ids = lines.iter().filter_map(|line| match &line.actor {
@@ -261,7 +261,7 @@ impl Story {
         Vec::from_iter(placement.into_iter().chain(text).chain(gap).chain(logs)).join("\n")
     }
 
-    pub(super) fn placement(&self, names: &Names) -> Option<String> {
+    pub(in crate::trace) fn placement(&self, names: &Names) -> Option<String> {
         self.placement.as_ref().map(|text| names.apply(text))
     }
 }

@@ -4,9 +4,9 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::types::TopicPartition;
 
 use super::record_list;
-use crate::env::names::Names;
 use crate::history::{BatchKind, ObservedBatch, ObservedFetch, PartitionNumber, deliver};
 use crate::requests::TOPIC;
+use crate::trace::names::Names;
 
 /// The number of batches that are shown for a partition.
 const BATCHES_MAX: usize = 24;

@@ -33,7 +33,8 @@ const (
 type Broker struct {
 	// BootstrapServers is the address that clients connect to.
 	BootstrapServers string
-	// StrictFaults makes a fault that never fired fail the test. Otherwise it causes a warning.
+	// StrictFaults makes a fault that never fired fail the test, instead of causing a warning.
+	// It is true unless VERDICT_STRICT_FAULTS is 0.
 	StrictFaults bool
 
 	t       testing.TB
@@ -91,7 +92,7 @@ func StringRecord(key, value string) Record {
 func Start(t testing.TB, settings ...string) *Broker {
 	t.Helper()
 	broker := &Broker{t: t, control: os.Getenv("VERDICT_CONTROL")}
-	broker.StrictFaults = os.Getenv("VERDICT_STRICT_FAULTS") == "1"
+	broker.StrictFaults = os.Getenv("VERDICT_STRICT_FAULTS") != "0"
 	if broker.control == "" {
 		broker.control = serve(t, settings)
 	}
@@ -274,7 +275,7 @@ func (f *Fault) check() {
 	if b.StrictFaults {
 		b.t.Errorf("verdict: %s", message)
 	} else {
-		fmt.Fprintf(os.Stderr, "WARNING: %s: %s VERDICT_STRICT_FAULTS=1 makes this a failure.\n", b.t.Name(), message)
+		fmt.Fprintf(os.Stderr, "WARNING: %s: %s\n", b.t.Name(), message)
 	}
 }
 

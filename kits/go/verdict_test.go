@@ -166,16 +166,17 @@ type recordedTest struct {
 
 func (r *recordedTest) Errorf(string, ...any) { r.errors++ }
 
-func TestFaultThatNeverFiredFailsOnlyAStrictTest(t *testing.T) {
+func TestFaultThatNeverFiredFailsItsTest(t *testing.T) {
 	for _, want := range []struct {
-		strict, optional bool
-		errors           int
-	}{{false, false, 0}, {true, false, 1}, {true, true, 0}} {
+		strict   string
+		optional bool
+		errors   int
+	}{{"0", false, 0}, {"", false, 1}, {"", true, 0}} {
 		recorded := &recordedTest{}
 		t.Run("", func(t *testing.T) {
 			recorded.TB = t
+			t.Setenv("VERDICT_STRICT_FAULTS", want.strict)
 			broker := Start(recorded)
-			broker.StrictFaults = want.strict
 			fault := broker.LoseResponse(RequestFilter{API: "EndTxn", TransactionalID: "paymnets"})
 			if want.optional {
 				fault.Optional()

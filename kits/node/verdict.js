@@ -54,7 +54,7 @@ export class VerdictBroker {
   /** The faults that must fire before the test ends. */
   #required = new Set();
   /** Whether a fault that never fired fails the test. Otherwise it causes a warning. */
-  strictFaults = process.env.VERDICT_STRICT_FAULTS === "1";
+  strictFaults = process.env.VERDICT_STRICT_FAULTS !== "0";
 
   /**
    * Connects to a running broker.
@@ -210,7 +210,7 @@ export class VerdictBroker {
     if (missing.length === 0) return;
     const message = `${missing.join("; ")}. Correct the trigger, or call optional() on the fault.`;
     if (this.strictFaults) throw new Error(message);
-    process.emitWarning(`${message} VERDICT_STRICT_FAULTS=1 makes this a failure.`);
+    process.emitWarning(message);
   }
 
   /** Resumes everything that `holdAt` or another `block` fault has paused. */

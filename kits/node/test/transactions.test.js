@@ -17,14 +17,18 @@ test("commit takes effect when the response is lost, although kafkajs reports an
   assert.deepEqual(await committed(verdict, "receipts", 1), ["order 1"]);
 });
 
-test("fault that never fired fails only a strict test", async (t) => {
+test("fault that never fired causes only a warning with VERDICT_STRICT_FAULTS=0", async (t) => {
+  process.env.VERDICT_STRICT_FAULTS = "0";
+  t.after(() => delete process.env.VERDICT_STRICT_FAULTS);
   const verdict = await VerdictBroker.for(t);
   await verdict.loseResponse("EndTxn", { transactionalId: "paymnets" });
   const warned = once(process, "warning");
   await verdict.checkFaults();
   assert.match((await warned)[0].message, /paymnets.* never fired/);
+});
 
-  verdict.strictFaults = true;
+test("fault that never fired fails its test", async (t) => {
+  const verdict = await VerdictBroker.for(t);
   (await verdict.loseResponse("EndTxn")).optional();
   await verdict.checkFaults();
   await verdict.loseResponse("EndTxn");
@@ -93,7 +97,7 @@ test("fault with an unknown API is rejected", async (t) => {
 
 test("wait times out with recent events when the fault does not fire", async (t) => {
   const verdict = await VerdictBroker.for(t);
-  const fault = await verdict.loseResponse("EndTxn");
+  const fault = (await verdict.loseResponse("EndTxn")).optional();
   await assert.rejects(fault.wait(100), /did not fire(.|\n)*ready/);
 });
 

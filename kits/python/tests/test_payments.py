@@ -16,7 +16,6 @@ PAYMENTS = Path(__file__).parents[1] / "examples" / "payments"
 def test_only_broken_service_charges_twice_when_commit_times_out(
     verdict: VerdictBroker, variant: str, duplicates: list[str]
 ) -> None:
-    verdict.strict_faults = True
     verdict.withhold_response("EndTxn", client="payments", nth=3)
 
     environment = {**os.environ, "KAFKA_BOOTSTRAP_SERVERS": verdict.bootstrap_servers, "PAYMENTS": variant}

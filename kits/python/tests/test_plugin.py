@@ -74,15 +74,15 @@ UNFIRED = """
     """
 
 
-def test_fault_that_never_fired_causes_a_warning(pytester: pytest.Pytester) -> None:
+def test_unfired_fault_can_be_made_a_warning(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("VERDICT_STRICT_FAULTS", "0")
     pytester.makepyfile(UNFIRED)
     result = pytester.runpytest()
     result.assert_outcomes(passed=2, warnings=1)
     result.stdout.re_match_lines([".*id=paymnets.* never fired.*"])
 
 
-def test_fault_that_never_fired_fails_a_strict_test(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("VERDICT_STRICT_FAULTS", "1")
+def test_fault_that_never_fired_fails_its_test(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(UNFIRED)
     pytester.runpytest().assert_outcomes(passed=1, failed=1)
 
@@ -93,7 +93,6 @@ def test_check_without_any_record_does_not_hold(verdict: VerdictBroker) -> None:
 
 def test_fault_of_a_broker_that_has_crashed_is_not_taken_as_fired() -> None:
     broker = VerdictBroker.start()
-    broker.strict_faults = True
     broker.lose_response("EndTxn")
     assert broker._process
     broker._process.stop()

@@ -32,7 +32,7 @@ fn write(producer: &BaseProducer, value: &str) {
 
 #[test]
 fn commit_takes_effect_once_when_its_response_is_lost() {
-    let broker = FaultyBroker::start().with_strict_faults();
+    let broker = FaultyBroker::start();
     let producer = producer_in_transaction(&broker, "a");
     let lost = broker.fault(&Fault::at_response("EndTxn", "lose-response").of_client("payments"));
     producer.commit_transaction(TIMEOUT).expect("the client retries");
@@ -43,8 +43,7 @@ fn commit_takes_effect_once_when_its_response_is_lost() {
 #[test]
 fn held_abort_tears_the_next_transaction_unless_the_protections_are_on() {
     for (protections, expected) in [("false", &["c"][..]), ("true", &["b", "c"])] {
-        let broker = FaultyBroker::start_with(&[("verdict.protections.enable", protections)])
-            .with_strict_faults();
+        let broker = FaultyBroker::start_with(&[("verdict.protections.enable", protections)]);
         broker.fault(&Fault::at_request("EndTxn", "hold-request"));
         broker.fault(&Fault::at_response("Produce", "release-request").nth(2));
         let producer = producer_in_transaction(&broker, "a");
@@ -172,7 +171,7 @@ fn crashed_or_held_broker_stops_on_drop() {
     let broker = FaultyBroker::start();
     let mut held = Fault::now("block");
     held.at.disk = Some("*".to_owned());
-    broker.fault(&held);
+    broker.make_optional(broker.fault(&held));
     drop(broker);
 }
 
@@ -199,14 +198,14 @@ fn test_fills_and_reads_a_topic_without_a_client() {
 
 #[test]
 #[should_panic(expected = "paymnets")]
-fn fault_that_never_fired_fails_a_strict_test() {
-    let broker = FaultyBroker::start().with_strict_faults();
+fn fault_that_never_fired_fails_its_test() {
+    let broker = FaultyBroker::start();
     broker.fault(&Fault::at_response("EndTxn", "lose-response").of_client("paymnets"));
 }
 
 #[test]
 fn optional_fault_need_not_fire() {
-    let broker = FaultyBroker::start().with_strict_faults();
+    let broker = FaultyBroker::start();
     let fault = broker.fault(&Fault::at_response("EndTxn", "lose-response"));
     broker.make_optional(fault);
     assert!(!broker.wait_for(fault, Duration::ZERO).struck);

@@ -13,7 +13,6 @@ func TestOnlyBrokenServiceChargesTwiceWhenCommitTimesOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			broker := verdict.Start(t)
 			t.Setenv("KAFKA_BOOTSTRAP_SERVERS", broker.BootstrapServers)
-			broker.StrictFaults = true
 			broker.WithholdResponse(verdict.RequestFilter{API: "EndTxn", Client: "payments", Nth: 3})
 
 			end, err := placeOrders(t.Context())

@@ -26,7 +26,7 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         self._control = Control(control)
         self.bootstrap_servers: str = self._control.get("/broker")["bootstrap_servers"]
         """The value for the clients' `bootstrap.servers`."""
-        self.strict_faults: bool = os.environ.get("VERDICT_STRICT_FAULTS") == "1"
+        self.strict_faults: bool = os.environ.get("VERDICT_STRICT_FAULTS") != "0"
         """Whether a fault that never fired fails the test. Otherwise it causes a warning."""
         self._faults: list[Fault] = []
 
@@ -104,7 +104,7 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         message = f"{'; '.join(unfired)}. Correct the trigger, or call optional() on the fault."
         if self.strict_faults:
             raise AssertionError(message)
-        warnings.warn(f"{message} VERDICT_STRICT_FAULTS=1 makes this a failure.", UnfiredFaultWarning, stacklevel=2)
+        warnings.warn(message, UnfiredFaultWarning, stacklevel=2)
 
     def ignore_faults(self) -> None:
         """Makes all faults so far optional."""

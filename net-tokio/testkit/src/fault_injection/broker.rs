@@ -13,13 +13,13 @@ use crate::test_broker::{READY_TIMEOUT, settings, spawn_broker_thread};
 use crate::topics::{TestRecord, test_api};
 
 /// A broker on `127.0.0.1` into which a test can inject faults. It keeps its data in memory and
-/// stops when it is dropped. It then reports the faults that never fired.
+/// stops when it is dropped. It then panics if a fault never fired, unless that fault is optional.
 ///
 /// ```no_run
 /// use std::time::Duration;
 /// use verdict_testkit::fault_injection::{Fault, FaultyBroker};
 ///
-/// let broker = FaultyBroker::start().with_strict_faults();
+/// let broker = FaultyBroker::start();
 /// let lost = broker.fault(&Fault::at_response("EndTxn", "lose-response"));
 /// // Run a program that commits a transaction on `broker.bootstrap()`.
 /// assert!(broker.wait_for(lost, Duration::from_secs(10)).struck);
@@ -60,13 +60,13 @@ impl FaultyBroker {
         let address =
             is_ready.recv_timeout(READY_TIMEOUT).expect("the broker did not become ready");
         let has_strict_faults =
-            std::env::var_os("VERDICT_STRICT_FAULTS").is_some_and(|it| it == "1");
+            std::env::var_os("VERDICT_STRICT_FAULTS").is_none_or(|it| it != "0");
         let optional_faults = Mutex::default();
         Self { injector, address, thread: Some(thread), has_strict_faults, optional_faults }
     }
 
-    /// Makes the broker panic when it is dropped with a fault that never fired. Otherwise it prints
-    /// a warning.
+    /// Makes the broker panic when it is dropped with a fault that never fired, even if
+    /// `VERDICT_STRICT_FAULTS=0` asks for a warning.
     #[must_use]
     pub fn with_strict_faults(mut self) -> Self {
         self.has_strict_faults = true;
@@ -203,10 +203,7 @@ impl Drop for FaultyBroker {
         );
         assert!(!self.has_strict_faults, "{message}");
         // The test harness would hide the output of `eprintln!`.
-        let _ = writeln!(
-            std::io::stderr(),
-            "WARNING: {message} VERDICT_STRICT_FAULTS=1 makes this a failure."
-        );
+        let _ = writeln!(std::io::stderr(), "WARNING: {message}");
     }
 }
 

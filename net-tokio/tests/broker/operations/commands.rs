@@ -258,7 +258,7 @@ fn name_cannot_start_a_line_in_an_error() {
 
 #[test]
 fn consume_continues_after_a_passing_storage_error() {
-    let faulty = FaultyBroker::start().with_strict_faults();
+    let faulty = FaultyBroker::start();
     let mut broker = Broker::start(&[]);
     broker.address = faulty.bootstrap();
     broker.run("topic create t");

@@ -17,7 +17,7 @@ public final class VerdictBroker implements AutoCloseable {
     /** Null if this object did not start the broker. */
     private final BrokerProcess process;
     private final List<Fault> faults = new ArrayList<>();
-    private volatile boolean strictFaults = "1".equals(System.getenv("VERDICT_STRICT_FAULTS"));
+    private volatile boolean strictFaults = !"0".equals(System.getenv("VERDICT_STRICT_FAULTS"));
 
     private VerdictBroker(String control, BrokerProcess process) {
         this.control = new Control(control);
@@ -145,7 +145,7 @@ public final class VerdictBroker implements AutoCloseable {
         return fault;
     }
 
-    /** Makes a fault that never fired fail the test, instead of causing a warning. Returns the broker. */
+    /** Makes a fault that never fired fail the test, even with {@code VERDICT_STRICT_FAULTS=0}. Returns the broker. */
     public VerdictBroker strictFaults() {
         strictFaults = true;
         return this;
@@ -161,7 +161,7 @@ public final class VerdictBroker implements AutoCloseable {
         if (strictFaults) {
             throw new AssertionError(message);
         }
-        System.err.println("WARNING: " + message + " VERDICT_STRICT_FAULTS=1 makes this a failure.");
+        System.err.println("WARNING: " + message);
     }
 
     List<Fault> takeFaults() {

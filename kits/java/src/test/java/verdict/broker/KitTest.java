@@ -30,9 +30,9 @@ class KitTest {
     }
 
     @Test
-    void faultThatNeverFiredFailsOnlyAStrictTest(VerdictBroker broker) {
+    void faultThatNeverFiredFailsItsTest(VerdictBroker broker) {
         broker.loseResponse("EndTxn");
-        assertDoesNotThrow(broker::checkFaults);
+        assertThrows(AssertionError.class, broker::checkFaults);
         broker.strictFaults().loseResponse("EndTxn").optional();
         assertDoesNotThrow(broker::checkFaults);
         EngineTestKit.engine("junit-jupiter")
@@ -46,7 +46,7 @@ class KitTest {
     static class MisspelledExample {
         @Test
         void passesWithoutItsFault(VerdictBroker broker) {
-            broker.strictFaults().loseResponse(RequestFilter.of("EndTxn").client("paymnets"));
+            broker.loseResponse(RequestFilter.of("EndTxn").client("paymnets"));
         }
     }
 

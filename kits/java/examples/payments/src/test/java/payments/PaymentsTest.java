@@ -28,7 +28,7 @@ class PaymentsTest {
     }
 
     private static List<String> runAndCheck(VerdictBroker broker, boolean broken) throws Exception {
-        broker.strictFaults().withholdResponse(RequestFilter.of("EndTxn").client("payments").nth(3));
+        broker.withholdResponse(RequestFilter.of("EndTxn").client("payments").nth(3));
         long end = Shop.placeOrders(broker.bootstrapServers());
         new Service(broker.bootstrapServers(), broken).run(end);
         return broker.check("orders", "receipts").violations().stream().map(Violation::what).toList();

@@ -1,5 +1,6 @@
 //! A world that has stopped before the event in which the last fault of its schedule fires.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::candidates::{Candidate, Choice, Position};
@@ -248,15 +249,27 @@ fn has_records(history: &History) -> bool {
     workload.any(|entry| matches!(entry.event, Event::SendEnded { outcome: OpOutcome::Ok, .. }))
 }
 
-/// Hashes the records and markers of the final logs.
+/// Hashes the records and markers of the final logs, up to the simulator's own final writes.
 fn outcome_hash(history: &History) -> u64 {
+    let final_writes: BTreeSet<u64> = history
+        .entries
+        .iter()
+        .skip_while(|entry| entry.event != Event::Healed)
+        .filter_map(|entry| match entry.event {
+            Event::Sent { app, .. } => Some(app),
+            _ => None,
+        })
+        .collect();
     let mut hash = 0;
     for entry in &history.entries {
         if let Event::Fetched(fetch) = &entry.event
             && fetch.is_final
             && !fetch.committed
         {
-            for batch in &fetch.batches {
+            let batches = fetch.batches.iter();
+            for batch in
+                batches.take_while(|it| !it.apps.iter().any(|app| final_writes.contains(app)))
+            {
                 let is_commit = batch.kind == BatchKind::CommitMarker;
                 hash = mix(mix(hash, fetch.part.into()), is_commit.into());
                 hash = batch.apps.iter().fold(hash, |hash, app| mix(hash, *app));

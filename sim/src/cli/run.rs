@@ -188,7 +188,7 @@ pub(super) fn replay(
                 say!("{}: {}", path.display(), scenario.title);
                 say!("  broker: {}", broker.insert(scenario.broker()));
                 scenario.start_note().inspect(|note| say!("  {note}"));
-                let tells_story = files.len() == 1 && !scenario.is_generated();
+                let tells_story = files.len() == 1 && scenario.has_story();
                 let trace = make_trace(trace, page);
                 let mut run = scenario.run(if tells_story { trace.with_timeline() } else { trace });
                 if let Some(story) =

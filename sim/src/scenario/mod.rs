@@ -468,6 +468,12 @@ impl Scenario {
         self.file.explored || self.recorded.is_some()
     }
 
+    /// Returns whether one run stands for the file. With random faults, each run is different.
+    #[must_use]
+    pub const fn has_story(&self) -> bool {
+        !self.is_generated() && self.file.random.is_none()
+    }
+
     /// Returns whether the whole world is generated from `seed`.
     #[must_use]
     pub const fn is_explored(&self) -> bool {

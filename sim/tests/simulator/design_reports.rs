@@ -110,7 +110,7 @@ fn behaviour_of_kafka_does_not_end_the_search_of_a_sound_design() {
     let service = format!(
         "writes = ['out']\nproducer = 'classic'\nside_effect = {{ name = 'pay', idempotent = true }}{PAYS_ONCE}"
     );
-    assert_reports("late", &service, 0, "warning: O");
+    assert_reports("late", &service, 0, "warning: [");
 }
 
 #[test]

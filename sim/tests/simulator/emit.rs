@@ -132,5 +132,5 @@ fn scenario_for_a_stale_run_is_named_after_the_failure_that_was_found() {
         verdict_sim::search::shrink::shrink_until(&recorded, &|| false).expect("it fails").run;
     let failure = conversion.of_stale_run(&shrunk).unwrap().expect("the canary fails");
     let title = Scenario::load(&target).unwrap().title;
-    assert!(title.starts_with('O') && failure.to_string().starts_with(title.trim_end_matches('…')));
+    assert!(title.starts_with('[') && failure.to_string().starts_with(title.trim_end_matches('…')));
 }

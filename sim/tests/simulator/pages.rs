@@ -81,7 +81,7 @@ fn violation_page_links_to_the_lost_record() {
         .expect("the temporary directory is writable");
     let text = std::fs::read_to_string(&file).expect("the page was written");
     std::fs::remove_file(&file).expect("the page exists");
-    assert!(text.contains("\"by\":\"O1\"") && text.contains("a disk ignores syncs"));
+    assert!(text.contains("\"by\":\"durability\"") && text.contains("a disk ignores syncs"));
     assert!(!text.contains("\"began\":null"), "every violation must link to a step");
 }
 

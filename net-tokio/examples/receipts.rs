@@ -1,8 +1,10 @@
 //! A service that writes a receipt for each order and never exits, for `verdict rehearse --service`.
 //!
-//! Its argument selects a mistake: `offsets-outside`, `commit-first`, `read-uncommitted` or
-//! `no-transactions`. `timestamps` adds a field that differs in each run. Any other argument
-//! selects the correct behaviour. Further arguments set client properties, as `NAME=VALUE`.
+//! Its argument selects a mistake: `offsets-outside`, `commit-first`, `read-uncommitted`,
+//! `no-transactions`, `repeats-after-timeout`, or `late-refund`, which commits the offset of an order
+//! with the key `refund` instead of the next one. `timestamps` adds a field that differs in each run.
+//! Any other argument selects the correct behaviour. Further arguments set client properties, as
+//! `NAME=VALUE`.
 //!
 //! If `BANK` has an address, the service also sends each key there, and waits for one byte.
 
@@ -19,6 +21,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use verdict_transport::clock::wall_ms;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[expect(clippy::disallowed_methods, reason = "the example is configured by environment variables")]
 fn client() -> ClientConfig {
@@ -45,18 +48,28 @@ fn pay(key: &[u8]) -> std::io::Result<()> {
     bank.read_exact(&mut [0])
 }
 
-/// Any error ends the process, and its supervisor starts it again.
-fn main() -> KafkaResult<()> {
-    let mode = std::env::args().nth(1).unwrap_or_default();
+fn new_producer(mode: &str) -> KafkaResult<BaseProducer> {
     let is_transactional = mode != "no-transactions";
     let mut config = client();
     if is_transactional {
         config.set("transactional.id", "receipts");
     }
+    if mode == "repeats-after-timeout" {
+        // The library then retries a request before the call times out, as the Java client does by default.
+        config.set("socket.timeout.ms", "1000");
+    }
     let producer: BaseProducer = with_arguments(&mut config).create()?;
     if is_transactional {
         producer.init_transactions(TIMEOUT)?;
     }
+    Ok(producer)
+}
+
+/// Any error ends the process, and its supervisor starts it again.
+fn main() -> KafkaResult<()> {
+    let mode = std::env::args().nth(1).unwrap_or_default();
+    let is_transactional = mode != "no-transactions";
+    let mut producer = new_producer(&mode)?;
     let mut config = client();
     config
         .set("group.id", "receipts")
@@ -74,7 +87,12 @@ fn main() -> KafkaResult<()> {
         println!("charging {}", String::from_utf8_lossy(key));
         pay(key).expect("the bank responds");
         let mut next = TopicPartitionList::new();
-        next.add_partition_offset("orders", order.partition(), Offset::Offset(order.offset() + 1))?;
+        let step = i64::from(mode != "late-refund" || key != b"refund");
+        next.add_partition_offset(
+            "orders",
+            order.partition(),
+            Offset::Offset(order.offset() + step),
+        )?;
         if mode == "commit-first" {
             orders.commit(&next, CommitMode::Sync)?;
         }
@@ -94,7 +112,17 @@ fn main() -> KafkaResult<()> {
             _ => {
                 let group = orders.group_metadata().expect("the consumer has a group.id");
                 producer.send_offsets_to_transaction(&next, &group, TIMEOUT)?;
-                producer.commit_transaction(TIMEOUT)?;
+                if mode != "repeats-after-timeout" {
+                    producer.commit_transaction(TIMEOUT)?;
+                } else if producer.commit_transaction(SHORT_TIMEOUT).is_err() {
+                    producer = new_producer(&mode)?;
+                    orders.seek(
+                        "orders",
+                        order.partition(),
+                        Offset::Offset(order.offset()),
+                        TIMEOUT,
+                    )?;
+                }
             }
         }
         if mode == "offsets-outside" || !is_transactional {

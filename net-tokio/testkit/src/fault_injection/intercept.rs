@@ -86,6 +86,11 @@ impl FaultInjector {
             .for_each(|observer| observer.on_response(self.now_us(), &request, response));
         let disposition = if hold.is_some() {
             Disposition::Disconnect
+        } else if let Some(observer) = &self.observer
+            && observer.withholds_response(&request)
+        {
+            observer.on_silence(self.now_us(), &request);
+            Disposition::Hang
         } else if is_counted {
             self.apply_message_faults(MessageDirection::Response, &request).await.disposition
         } else {
@@ -262,7 +267,7 @@ mod tests {
 
     /// Returns the error codes for a producer's first three batches, the first of which is rejected.
     async fn results_after_rejection(code: ErrorCode) -> Vec<i16> {
-        let broker = FaultyBroker::start().with_strict_faults();
+        let broker = FaultyBroker::start();
         broker.create_topic("t", 1);
         broker.fault(&Fault::at_request("Produce", &format!("reject {}", code_name(code.code()))));
         let mut client =

@@ -35,6 +35,9 @@ pub(crate) trait TrafficObserver: Send + Sync {
     /// Called when a fault has left a request or its response unanswered on an open connection.
     fn on_silence(&self, at_us: u64, info: &RequestInfo);
 
+    /// Returns whether an earlier fault also withholds the response to this request.
+    fn withholds_response(&self, info: &RequestInfo) -> bool;
+
     /// Called when a fault has dropped a response, or replaced it with an error.
     fn on_response_lost(&self, info: &RequestInfo);
 

@@ -10,6 +10,7 @@ use super::action::DEPENDENCY_PREFIX;
 use super::action::{LATE_KILL, SHORT_KILL, ServiceAction, fault_names, is_among, kind_of};
 use super::plan::RehearsalPlan;
 use super::traffic::{Traffic, key_of};
+use super::transaction_classes::TransactionClass;
 use crate::fault_injection::{Event, Fault, RequestInfo, TimedEvent};
 
 /// Advances the clock past the default `transaction.max.timeout.ms`.
@@ -21,7 +22,9 @@ const INPUT: &str = "";
 /// Stands for the end of the service's work in place of an API.
 const FINISHED: &str = "finished";
 /// The number of equivalent requests at which a process is killed.
-const KILLS_PER_CLASS: usize = 8;
+const KILLS_PER_CLASS: usize = 16;
+/// The number of exchanges with a dependency at which faults are tried.
+const SAMPLED_EXCHANGES: usize = 8;
 /// The number of consecutive exchanges with a dependency that are assumed to cover one record.
 const EXCHANGES_PER_RECORD: usize = 6;
 
@@ -166,22 +169,28 @@ pub(super) struct PointSelection<'a> {
     has_input: bool,
     tries_all: bool,
     skipped_kinds: &'a [String],
+    /// The class of each write's transaction.
+    transactions: &'a [Option<TransactionClass>],
 }
 
 impl<'a> PointSelection<'a> {
-    pub(super) fn of(plan: &'a RehearsalPlan) -> Self {
+    pub(super) fn of(
+        plan: &'a RehearsalPlan,
+        transactions: &'a [Option<TransactionClass>],
+    ) -> Self {
         Self {
             is_service: plan.service.is_some(),
             has_input: !plan.inputs.is_empty(),
             tries_all: plan.tries_all_points,
             skipped_kinds: &plan.skipped_kinds,
+            transactions,
         }
     }
 }
 
-/// Requests of one API and sender are equivalent if they follow the same kind of write and concern
-/// the same topics, as the iterations of a processing loop do.
-type RequestClass = (&'static str, BTreeSet<String>);
+/// Requests of one API and sender are equivalent if they follow the same kind of write, concern the
+/// same topics and are in equivalent transactions, as the iterations of a processing loop are.
+type RequestClass = (&'static str, BTreeSet<String>, Option<TransactionClass>);
 
 /// Returns whether a fault waits for a timeout of the client or the broker.
 pub(super) fn is_slow(fault: &Fault) -> bool {
@@ -223,7 +232,7 @@ pub(super) fn points(
             requests
                 .entry(request.api)
                 .or_default()
-                .push((RequestOwner::of(request), class_of(request, traffic)));
+                .push((RequestOwner::of(request), class_of(request, traffic, selection)));
         }
     }
     let mut real_kills = Vec::new();
@@ -289,7 +298,7 @@ pub(super) fn omitted_points(
 fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fault> {
     let counts: BTreeMap<&str, u64> =
         traffic.exchanges.iter().map(|it| (it.dependency.as_str(), it.nth)).collect();
-    let limit = if selection.tries_all { usize::MAX } else { KILLS_PER_CLASS };
+    let limit = if selection.tries_all { usize::MAX } else { SAMPLED_EXCHANGES };
     let mut real_kills = Vec::new();
     let mut rounds = BTreeMap::new();
     for (name, count) in counts {
@@ -324,7 +333,11 @@ fn dependency_points(traffic: &Traffic, selection: PointSelection<'_>) -> Vec<Fa
 }
 
 /// Returns the class of a write, and `None` for other requests.
-fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
+fn class_of(
+    request: &RequestInfo,
+    traffic: &Traffic,
+    selection: PointSelection<'_>,
+) -> Option<RequestClass> {
     let index = traffic.write_index(request)?;
     let write = &traffic.writes[index];
     let previous = match traffic.writes[..index].last().map(|earlier| earlier.request.api) {
@@ -336,7 +349,7 @@ fn class_of(request: &RequestInfo, traffic: &Traffic) -> Option<RequestClass> {
         Some(api) => api,
     };
     let topics = write.batches().iter().map(|batch| batch.partition.topic.to_string()).collect();
-    Some((previous, topics))
+    Some((previous, topics, selection.transactions[index]))
 }
 
 /// Returns whether faults name the sender of their request. That requires several senders, whose names

@@ -17,6 +17,7 @@ impl RehearsalReport {
     /// Fails only if the XML writer does.
     pub fn junit(&self) -> io::Result<Vec<u8>> {
         let mut suite = TestSuite::new(SUITE);
+        suite.add_property(("fault_points_left_out", self.left_out().to_string().as_str()));
         for run in &self.runs {
             let status = match &run.status {
                 RunStatus::Passed => TestCaseStatus::success(),

@@ -32,6 +32,7 @@ mod search;
 mod service;
 mod timeline;
 mod traffic;
+mod transaction_classes;
 mod violation;
 mod work_dir;
 

@@ -109,13 +109,6 @@ impl RehearsalReport {
             let names = self.kinds_without_points.join(", ");
             text += &format!("  not tested, because they had no fault point: {names}\n");
         }
-        if self.points > 0 && self.omitted > 0 {
-            let count = self.omitted;
-            text += &format!(
-                "  not tested without --all-points: {count} fault points at repeated requests, so a \
-                 mistake that affects only some records can pass\n"
-            );
-        }
         let mut has_had_effect = BTreeMap::<&str, bool>::new();
         for run in &self.runs {
             for kind in run.faults.iter().filter_map(kind_of) {
@@ -128,6 +121,30 @@ impl RehearsalReport {
             text += &format!("  not tested, because all their runs were skipped: {names}\n");
         }
         text
+    }
+
+    /// Returns the number of fault points that sampling or a limit has left out.
+    pub(super) const fn left_out(&self) -> usize {
+        // A replay tries no fault points.
+        if self.points == 0 { 0 } else { self.untried + self.omitted }
+    }
+
+    /// Returns the last line of a pass, which says how many fault points it has left out.
+    fn left_out_line(&self) -> String {
+        let mut reasons = Vec::new();
+        if self.untried > 0 {
+            reasons.push(format!("{} because the rehearsal ended early", self.untried));
+        }
+        if self.omitted > 0 {
+            reasons
+                .push(format!("{} at repeated requests, which --all-points tries", self.omitted));
+        }
+        let total = self.points + self.omitted;
+        format!(
+            "{} of {total} fault points were left out: {}\n",
+            self.left_out(),
+            reasons.join(", and ")
+        )
     }
 
     fn summary(&self) -> String {
@@ -176,6 +193,9 @@ impl RehearsalReport {
         {
             text += &format!("\nstopped early: {error}\n");
         }
+        if self.violations.is_empty() && self.error.is_none() && self.left_out() > 0 {
+            text += &self.left_out_line();
+        }
         text
     }
 
@@ -214,7 +234,7 @@ impl RehearsalReport {
         json!({
             "status": status, "error": self.error.as_ref().map(ToString::to_string), "stopped": self.is_stopped,
             "fault_points": self.points, "untried": self.untried, "omitted": self.omitted,
-            "kinds_without_points": self.kinds_without_points,
+            "left_out": self.left_out(), "kinds_without_points": self.kinds_without_points,
             "runs": runs.collect::<Vec<_>>(), "violations": violations.collect::<Vec<_>>(),
         })
     }

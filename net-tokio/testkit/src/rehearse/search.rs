@@ -24,6 +24,7 @@ use super::report::{RehearsalReport, RunRecord, RunStatus};
 use super::run::run;
 use super::run::run_first;
 use super::schedule::Schedule;
+use super::transaction_classes::classify;
 use super::violation::Violation;
 use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
@@ -185,7 +186,9 @@ impl Search<'_> {
                 return Ok(None);
             }
         }
-        let selection = PointSelection::of(plan);
+        let transactions =
+            classify(&first.traffic, &first.snapshot.records, |it| plan.check.by.extract(it));
+        let selection = PointSelection::of(plan, &transactions);
         self.report.omitted = omitted_points(&first.events, &first.traffic, selection);
         Ok(Some((baseline, points(&first.events, &first.traffic, selection))))
     }

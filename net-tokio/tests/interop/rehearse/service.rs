@@ -23,6 +23,8 @@ struct Rehearsed {
     code: i32,
     /// Stdout followed by stderr.
     text: String,
+    /// The last line of stdout.
+    last_line: String,
     json: Value,
 }
 
@@ -81,6 +83,11 @@ impl Project {
             .expect("it runs");
         Rehearsed {
             code: output.status.code().expect("an exit code"),
+            last_line: String::from_utf8_lossy(&output.stdout)
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .to_owned(),
             text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             json: serde_json::from_str(&self.read("report.json")).unwrap_or_default(),
         }
@@ -155,6 +162,54 @@ fn offsets_outside_the_transaction_are_found_explained_and_replayed() {
     Project::new("correct")
         .rehearse(&["--replay", &file, "--runs", "2"])
         .assert(129, &["processed twice"]);
+}
+
+#[test]
+fn one_transaction_with_a_late_offset_is_found_in_a_long_input() {
+    let project = Project::new("late-refund");
+    let key = |number| if number == 22 { "refund".to_owned() } else { format!("order-{number}") };
+    let orders: Vec<String> =
+        (0..40).map(|number| format!(r#"{{"key": "{}", "value": 1}}"#, key(number))).collect();
+    project.write("orders.jsonl", &orders.join("\n"));
+    let skipped = "zombie second-instance aborted-input open-input outage hang-request hang-response \
+        lose-request lose-response delay-request delay-response reject crash-broker advance-clock";
+    let mut options = vec!["--violations", "1", "--jobs", "4", "--runs", "30"];
+    options.extend(skipped.split(' ').flat_map(|kind| ["--skip", kind]));
+    let result = project.rehearse(&options);
+    result.assert(
+        129,
+        &["`refund` was processed twice", "offset 22 of orders-0, and it committed offset 22"],
+    );
+    assert_eq!(result.json["violations"][0]["cause"], "offset-behind-record");
+}
+
+#[test]
+fn responses_to_the_retries_of_a_commit_are_withheld_until_the_call_fails() {
+    let fault = "at = { response = 'EndTxn' }\ndo = 'hang-response'";
+    let result = Project::new("repeats-after-timeout").with_fault(fault, &[]);
+    result.assert(129, &["`order-0` was processed twice"]);
+    assert_eq!(result.json["violations"][0]["cause"], "repeated-after-commit");
+}
+
+#[test]
+fn commit_that_is_retried_beyond_the_client_timeout_gets_its_response() {
+    let fault = "at = { response = 'EndTxn' }\ndo = 'hang-response'";
+    let project = Project::new("correct socket.timeout.ms=1500");
+    let result = project.with_fault(fault, &["--client-timeout", "8s"]);
+    assert_eq!((result.code, result.statuses()), (0, vec!["passed"; 2]), "{}", result.text);
+}
+
+#[test]
+fn pass_says_how_many_fault_points_it_left_out() {
+    let project = Project::new("correct");
+    let result = project.rehearse(&["--runs", "2", "--junit", "report.xml"]);
+    let count = |name: &str| result.json[name].as_u64().expect("a count");
+    let left_out = count("untried") + count("omitted");
+    assert!(count("untried") > 0 && count("omitted") > 0, "{}", result.text);
+    assert_eq!(count("left_out"), left_out);
+    assert!(result.last_line.starts_with(&format!("{left_out} of ")), "{}", result.text);
+    let property = format!(r#"name="fault_points_left_out" value="{left_out}""#);
+    assert!(project.read("report.xml").contains(&property));
 }
 
 #[test]
@@ -477,7 +532,11 @@ fn counterexample_with_a_held_request_is_replayed() {
         concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/catalogue/torn-transaction.found.toml");
     // Without the protections, the late commit breaks even this service.
     let options = ["--replay", found, "--runs=2", "-overdict.protections.enable=true"];
-    let result = Project::new("correct").rehearse(&options);
+    let project = Project::new("correct");
+    // The file releases the request at the third AddPartitionsToTxn, and this service sends one for each order.
+    let order = |number| format!(r#"{{"key": "order-{number}", "value": 1}}"#);
+    project.write("orders.jsonl", &[0, 1, 2].map(order).join("\n"));
+    let result = project.rehearse(&options);
     result.assert(0, &["the network held EndTxn #1, then a held request arrived"]);
 }
 

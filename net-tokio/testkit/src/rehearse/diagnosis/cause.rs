@@ -9,6 +9,7 @@ pub(in crate::rehearse) enum Cause {
     OffsetsOutsideTransaction,
     TransactionalIdChanges,
     RepeatedAfterCommit,
+    OffsetBehindRecord,
     TransactionSpansRebalance,
     SentAgain,
     WrittenElsewhere,
@@ -56,6 +57,11 @@ impl Cause {
                 "repeated-after-commit",
                 "the record's transaction had committed, and the program processed it again in another transaction. \
                  After an error or a restart, resume from the committed offsets.",
+            ),
+            Self::OffsetBehindRecord => (
+                "offset-behind-record",
+                "the transaction's offsets do not pass the record that it processed. For each input partition, commit \
+                 the offset of the last processed record plus one.",
             ),
             Self::TransactionSpansRebalance => (
                 "transaction-spans-rebalance",

@@ -77,7 +77,7 @@ impl<'a> Examination<'a> {
         }
         let [(first, one), .., (last, other)] = copies[..] else { return None };
         if one.is_transactional && other.is_transactional {
-            return self.explain_two_transactions(first?, last?);
+            return self.explain_two_transactions(one, first?, last?);
         }
         let first = &writes[first?];
         let last = &writes[last?];
@@ -95,7 +95,12 @@ impl<'a> Examination<'a> {
         Some(if plan.check.from.is_empty() { Cause::SentAgain } else { Cause::NoTransactions })
     }
 
-    fn explain_two_transactions(&mut self, first: usize, last: usize) -> Option<Cause> {
+    fn explain_two_transactions(
+        &mut self,
+        output: &ScannedRecord,
+        first: usize,
+        last: usize,
+    ) -> Option<Cause> {
         let transaction = self.transaction_of(first);
         let second = &self.writes()[last];
         if transaction.iter().any(|write| std::ptr::eq(*write, second)) {
@@ -155,6 +160,45 @@ impl<'a> Examination<'a> {
         }
         self.evidence
             .push(format!("{} committed the first transaction with its offsets", label(end)));
-        (committed_us <= second.at_us).then_some(Cause::RepeatedAfterCommit)
+        let inputs = self.inputs_of(output);
+        if let Some(fact) = offset_behind(&transaction, &inputs) {
+            self.evidence.push(fact);
+            return Some(Cause::OffsetBehindRecord);
+        }
+        // Unless the input is known, another process may well have resumed from the committed offsets.
+        let has_ignored_offsets = inputs.len() == 1 || end.process == second.process;
+        (has_ignored_offsets && committed_us <= second.at_us).then_some(Cause::RepeatedAfterCommit)
     }
+
+    /// Returns the input records that match an output record.
+    fn inputs_of(&self, output: &ScannedRecord) -> Vec<&'a ScannedRecord> {
+        let check = &self.plan.check;
+        let Some(name) = check.by.extract(&output.record) else { return Vec::new() };
+        let is_input = |it: &&ScannedRecord| {
+            it.is_committed()
+                && it.is_in(&check.from)
+                && check.by.extract(&it.record).as_ref() == Some(&name)
+        };
+        self.result.snapshot.records.iter().filter(is_input).collect()
+    }
+}
+
+/// Describes the offset of a transaction if it passes none of the records that it may have processed.
+fn offset_behind(transaction: &[&Write], inputs: &[&ScannedRecord]) -> Option<String> {
+    let committed_for = |input: &ScannedRecord| {
+        let succeeded = transaction.iter().rev().filter(|write| write.has_succeeded());
+        succeeded
+            .filter_map(|write| write.offsets())
+            .find_map(|it| it.get(&input.partition).copied())
+    };
+    if inputs.iter().any(|input| committed_for(input).is_some_and(|it| it > input.offset)) {
+        return None;
+    }
+    let input = inputs.first()?;
+    let ScannedRecord { partition, offset, .. } = input;
+    let committed =
+        committed_for(input).map_or("no offset".to_owned(), |it| format!("offset {it}"));
+    Some(format!(
+        "its input is at offset {offset} of {partition}, and it committed {committed} for that partition"
+    ))
 }

@@ -6,6 +6,7 @@ mod observer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use verdict_core::batch::{CheckedBatch, Record, records};
 use verdict_core::types::{Offset, TopicPartition};
@@ -73,6 +74,22 @@ pub(super) struct Write {
 }
 
 impl Write {
+    /// Creates a successful request of process 1 with a transactional id.
+    #[cfg(test)]
+    pub(super) fn example(api: &'static str, contents: WriteContents) -> Self {
+        let id = Some("t".to_owned());
+        let request =
+            RequestInfo { client: "a".into(), connection: 1, api, nth: 1, id, group: None };
+        Self {
+            at_us: 0,
+            process: 1,
+            request,
+            contents,
+            response: Some((0, 0)),
+            is_response_lost: false,
+        }
+    }
+
     pub(super) fn has_succeeded(&self) -> bool {
         matches!(self.response, Some((_, 0)))
     }
@@ -182,6 +199,11 @@ pub(super) struct Traffic {
     /// The name and version of each client library that reports them.
     pub(super) software: BTreeSet<(String, String)>,
     pub(super) outage: Option<Outage>,
+    /// The index in `writes` of the last EndTxn whose response a fault has withheld.
+    withheld_end: Option<usize>,
+    /// The time for which the responses to its retries are withheld too. The broker cannot tell a
+    /// library's retry from a new call of the program, so this must end.
+    pub(super) withheld_retries_time: Duration,
     /// The number of responses to writes, which shows whether a snapshot is out of date.
     pub(super) write_responses: u64,
     /// The size of all batches in `writes`.
@@ -230,6 +252,22 @@ impl Traffic {
         self.connections.values().filter_map(|it| it.silent_since_us).min()
     }
 
+    /// Returns whether a write repeats the EndTxn whose response is withheld. Any other write with that
+    /// transactional id shows that the program's call has failed.
+    fn repeats_withheld_end(&self, index: usize) -> bool {
+        let Some(first) = self.withheld_end.filter(|first| *first < index) else { return false };
+        let (withheld, retry) = (&self.writes[first], &self.writes[index]);
+        let has_same_id = |write: &&Write| write.request.id == withheld.request.id;
+        let is_repetition = |write: &Write| {
+            write.process == withheld.process
+                && matches!(write.contents, WriteContents::EndTxn { .. })
+        };
+        Duration::from_micros(retry.at_us.saturating_sub(withheld.at_us))
+            < self.withheld_retries_time
+            && has_same_id(&retry)
+            && self.writes[first..=index].iter().filter(has_same_id).all(is_repetition)
+    }
+
     /// Returns whether any process has fetched records.
     pub(super) fn has_fetched(&self) -> bool {
         self.processes.values().any(|process| !process.fetched.is_empty())
@@ -262,5 +300,41 @@ impl Traffic {
             };
         }
         unfinished.intersection(&owned).map(|id| (*id).clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commit() -> Write {
+        Write::example("EndTxn", WriteContents::EndTxn { is_commit: true })
+    }
+
+    /// Returns whether the last of these writes repeats a withheld commit before them.
+    fn is_withheld(later: &[Write]) -> bool {
+        let traffic = Traffic {
+            writes: [&[commit()][..], later].concat(),
+            withheld_end: Some(0),
+            withheld_retries_time: Duration::from_secs(1),
+            ..Traffic::default()
+        };
+        traffic.repeats_withheld_end(later.len())
+    }
+
+    #[test]
+    fn retries_of_a_withheld_commit_are_withheld_for_a_limited_time() {
+        assert!(is_withheld(&[commit(), Write { at_us: 999_999, ..commit() }]));
+        assert!(!is_withheld(&[commit(), Write { at_us: 1_000_000, ..commit() }]));
+    }
+
+    #[test]
+    fn commits_of_other_transactions_are_answered() {
+        let init = Write::example("InitProducerId", WriteContents::Init { is_two_phase: false });
+        let mut other_id = commit();
+        other_id.request.id = Some("other".to_owned());
+        assert!(!is_withheld(&[init, commit()]));
+        assert!(!is_withheld(&[other_id]));
+        assert!(!is_withheld(&[Write { process: 2, ..commit() }]));
     }
 }

@@ -139,9 +139,22 @@ impl TrafficObserver for TrafficTap {
     }
 
     fn on_silence(&self, at_us: u64, info: &RequestInfo) {
-        if let Some(connection) = self.traffic().connections.get_mut(&info.connection) {
+        let mut traffic = self.traffic();
+        if let Some(connection) = traffic.connections.get_mut(&info.connection) {
             connection.silent_since_us = Some(at_us);
         }
+        if let Some(index) = traffic.write_index(info)
+            && matches!(traffic.writes[index].contents, WriteContents::EndTxn { .. })
+            && traffic.writes[index].response.is_some()
+            && !traffic.repeats_withheld_end(index)
+        {
+            traffic.withheld_end = Some(index);
+        }
+    }
+
+    fn withholds_response(&self, info: &RequestInfo) -> bool {
+        let traffic = self.traffic();
+        traffic.write_index(info).is_some_and(|index| traffic.repeats_withheld_end(index))
     }
 
     fn on_response_lost(&self, info: &RequestInfo) {

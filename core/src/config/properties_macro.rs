@@ -88,6 +88,10 @@ macro_rules! properties {
             /// Whether the node fails to start if it finds ACLs while `authorizer.class.name` is
             /// absent. An empty value states that the ACLs are meant to have no effect.
             pub rejects_unenforced_acls: bool,
+            /// Whether a clustered broker leaves out the moves that only balance the cluster, so that a
+            /// test can rely on the leaders.
+            #[doc(hidden)]
+            pub keeps_partitions: bool,
             /// The bound address and port, if the driver provides them.
             pub listen_address: String,
             /// The properties that were set explicitly, even if to their default.
@@ -120,6 +124,7 @@ macro_rules! properties {
                     shares_txn_syncs: false,
                     holds_txn_requests: false,
                     rejects_unenforced_acls: false,
+                    keeps_partitions: false,
                     listen_address: String::new(),
                     given: alloc::collections::BTreeSet::new(),
                     listeners: String::new(),

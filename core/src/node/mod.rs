@@ -8,6 +8,7 @@ mod clustered;
 #[cfg(test)]
 mod group_tests;
 mod metrics;
+mod test_cluster;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -126,6 +126,10 @@ impl FailureDetector {
         Self { timeout_ms: 0, ..Self::new(incarnation, 0) }
     }
 
+    pub(crate) const fn waits_for_lease(&self) -> bool {
+        self.timeout_ms > 0
+    }
+
     pub(crate) const fn alive_at(&self) -> Timestamp {
         self.alive_at
     }

@@ -22,6 +22,8 @@ pub(crate) struct MembershipConfig {
     /// The names of the locks that this process holds for as long as it runs.
     pub(super) locks: Vec<String>,
     pub(super) has_journal_bucket: bool,
+    /// Whether the broker leaves out the moves that only balance the cluster.
+    pub(super) keeps_partitions: bool,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
     /// The minimum interval between two journal objects.
@@ -65,6 +67,7 @@ impl MembershipConfig {
             },
             locks,
             has_journal_bucket: journal_bucket.is_some_and(|url| !url.is_empty()),
+            keeps_partitions: config.keeps_partitions,
             skipped_producer_ids: config.skipped_producer_ids(),
             lease_ms,
             linger_ms: config.verdict_bucket_linger_ms,

@@ -111,6 +111,17 @@ impl Membership {
             || self.takeovers.values().any(|takeover| takeover.is_reading(log))
     }
 
+    /// Begins to hand over a partition, if this broker leads it. Returns whether it did.
+    pub(crate) fn hand_over(&mut self, id: PartitionId, to: NodeId) -> bool {
+        let Some(placement) = self.view.state.partitions().get(&id) else { return false };
+        let leads = self.view.leads(Leadership::new(id, placement.epoch));
+        if leads {
+            self.wake();
+            self.view.hand_over([(id, to)]);
+        }
+        leads
+    }
+
     /// Returns the time of the next rebalance, or `None` while partitions are moving to or from
     /// this broker.
     pub(super) fn balance_at(&self) -> Option<Timestamp> {
@@ -275,6 +286,11 @@ impl ClusterView {
         let surplus_ms = handover.surplus_since.map(|since| now.ms_since(since));
         if !is_exact && surplus_ms.is_some_and(|ms| ms < SURPLUS_LEASES * lease_ms) {
             return;
+        }
+        if self.config.keeps_partitions && self.state.can_lead(own) {
+            let preferred =
+                |id: &PartitionId| self.state.preferred_leader(&self.state.partitions()[id]);
+            moves.retain(|(id, to)| preferred(id) == Some(*to));
         }
         let planned = moves.len();
         // A broker that does not respond may have crashed, or be about to isolate itself.

@@ -5,9 +5,11 @@
 
 use super::Membership;
 use super::join_and_leave::MembershipPhase;
-use crate::cluster::BucketLag;
+use super::op_kind::BucketOpKind;
+use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::chain::journal::BucketJournal;
 use crate::cluster::metadata::brokers_and_leaders::{ClusterMetadata, LiveBroker};
+use crate::cluster::{BucketLag, NodeId};
 use crate::time::{Now, Timestamp};
 
 /// The lower bound of the limit on uncommitted bytes.
@@ -63,6 +65,23 @@ impl Membership {
         if let MembershipPhase::SealingPredecessor(_, detector) = &mut self.view.phase {
             detector.on_clock_stopped();
         }
+    }
+
+    /// Keeps the next reading of the clocks from showing a jump of the wall clock by this time.
+    pub(crate) const fn expect_wall_clock_jump(&mut self, ms: u64) {
+        self.now.wall_ms = self.now.wall_ms.saturating_add_unsigned(ms);
+    }
+
+    /// Stops waiting for the lease of a broker whose process is dead. Returns whether it was waiting.
+    pub(crate) fn seal_dead_broker(&mut self, node: NodeId) -> bool {
+        let Some(broker) = self.view.state.members().get(&node) else { return false };
+        let incarnation = broker.incarnation;
+        let detector = self.view.detectors.get_mut(&incarnation);
+        let Some(detector) = detector.filter(|it| it.waits_for_lease()) else { return false };
+        *detector = FailureDetector::for_dead_process(incarnation);
+        self.out.ignore_results(|kind| *kind == BucketOpKind::FailureDetector(incarnation));
+        self.wake();
+        true
     }
 
     /// Returns whether a response based on the state at `known_at` may be sent.

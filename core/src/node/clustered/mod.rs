@@ -56,6 +56,8 @@ pub(super) struct ClusterRuntime {
     is_write_deferred: bool,
     /// Whether the node is waiting to hand over its partitions before it stops.
     stopping: bool,
+    /// The time by which a test has advanced the broker's clocks, in microseconds.
+    skipped_us: u64,
 }
 
 impl LeaderRacks for MetadataImage {
@@ -77,12 +79,30 @@ impl ClusterRuntime {
             own_change_end: None,
             is_write_deferred: false,
             stopping: false,
+            skipped_us: 0,
         }
+    }
+
+    pub(super) const fn set_skipped_time(&mut self, micros: u64) {
+        let added_ms = (micros / 1_000).saturating_sub(self.skipped_us / 1_000);
+        self.membership.expect_wall_clock_jump(added_ms);
+        self.skipped_us = micros;
+    }
+
+    /// Converts the broker's time to that of everything else in here, which leaves out skipped time.
+    #[inline(always)]
+    const fn lease_time(&self, now: Now) -> Now {
+        Now { at: Timestamp(now.at.0 - self.skipped_us), ..now }
+    }
+
+    const fn broker_time(&self, at: Timestamp) -> Timestamp {
+        Timestamp(at.0.saturating_add(self.skipped_us))
     }
 
     /// Passes an input to membership or to the broker.
     #[inline(always)]
     pub(super) fn handle(&mut self, broker: &mut ApiBroker, now: Now, mut input: Input) {
+        let now = self.lease_time(now);
         self.membership.observe_clocks(now);
         // An input is large, so a client's request is examined without moving it.
         if let Input::Request { id, conn, version, client_id, request } = &input
@@ -208,7 +228,12 @@ impl ClusterRuntime {
         }
     }
 
-    pub(super) fn poll_output(&mut self, broker: &mut ApiBroker, now: Now) -> Option<Output> {
+    pub(super) fn poll_output(
+        &mut self,
+        broker: &mut ApiBroker,
+        broker_now: Now,
+    ) -> Option<Output> {
+        let now = self.lease_time(broker_now);
         loop {
             match self.barrier.poll(now.at, broker, &self.membership) {
                 // The broker abandoned this request while it was held, and may have sent it again
@@ -222,7 +247,7 @@ impl ClusterRuntime {
                 None => {}
             }
             let is_put_delayed = self.membership.is_put_delayed(now.at);
-            if let Some(mut output) = broker.poll_output(now, is_put_delayed) {
+            if let Some(mut output) = broker.poll_output(broker_now, is_put_delayed) {
                 self.discovery.remove_leader_hints(&mut output);
                 if self.own_change_end.is_none()
                     && self.barrier.passes_at_once(now.at, &output, broker, &self.membership)
@@ -235,16 +260,11 @@ impl ClusterRuntime {
             }
             self.own_change_end = None;
             self.set_write_deferred(now, is_put_delayed && broker.can_defer_write());
-            let store_problem = broker.store.problem(now.at).map(crate::health::of_writes);
+            let store_problem = broker.store.problem(broker_now.at).map(crate::health::of_writes);
             if let Some(op) = self.disk_probe.poll_op(now.at, store_problem, &broker.config) {
                 return Some(Output::File { ticket: PROBE_TICKET, op });
             }
-            while let Some((id, records)) = broker.cluster.proposals.poll() {
-                self.membership.propose(id, records);
-            }
-            // A checkpoint can begin before the next tick, and must not use the former values.
-            let has_forgotten = core::mem::take(&mut broker.partitions.has_forgotten_producers);
-            self.membership.reconfigure(&broker.config, &broker.partitions, has_forgotten);
+            self.update_membership(broker);
             let node = BrokerView {
                 open: &broker.partitions,
                 topics: &broker.meta,
@@ -257,7 +277,9 @@ impl ClusterRuntime {
                 is_replaying: &|id| broker.replays.is_replaying(id),
             };
             if let Some(membership_output) = self.membership.poll(now.at, node) {
-                if let Some(output) = self.on_membership_output(broker, now, membership_output) {
+                if let Some(output) =
+                    self.on_membership_output(broker, broker_now, membership_output)
+                {
                     return Some(output);
                 }
                 broker.end_input();
@@ -272,7 +294,9 @@ impl ClusterRuntime {
             }
             match self.unverified.poll(now.at, &self.membership) {
                 Some(Verification::Rejected(output)) => return Some(output),
-                Some(Verification::Accepted(input)) => self.handle_verified(broker, now, input),
+                Some(Verification::Accepted(input)) => {
+                    self.handle_verified(broker, broker_now, input);
+                }
                 None if self.stopping && self.membership.has_left() => {
                     self.stopping = false;
                     broker.stop();
@@ -281,6 +305,17 @@ impl ClusterRuntime {
                 None => return None,
             }
         }
+    }
+
+    /// Passes the broker's proposals and its configuration to membership.
+    #[inline(always)]
+    fn update_membership(&mut self, broker: &mut ApiBroker) {
+        while let Some((id, records)) = broker.cluster.proposals.poll() {
+            self.membership.propose(id, records);
+        }
+        // A checkpoint can begin before the next tick, and must not use the former values.
+        let has_forgotten = core::mem::take(&mut broker.partitions.has_forgotten_producers);
+        self.membership.reconfigure(&broker.config, &broker.partitions, has_forgotten);
     }
 
     /// Releases the outputs that need not wait any longer, and disconnects the clients that would wait
@@ -325,6 +360,7 @@ impl ClusterRuntime {
             self.unverified.next_timeout(),
             self.disk_probe.next_timeout(),
         ])
+        .map(|at| self.broker_time(at))
     }
 
     /// Adds the problems of a clustered broker, and clears its readiness if it should get no clients.
@@ -392,8 +428,11 @@ impl ClusterRuntime {
                 let result = read.map(FileOutcome::Bytes).ok_or(FileError::NotFound);
                 broker.store.done(now, Ticket(ticket), result);
             }
-            MembershipOutput::Event(event) => {
-                match event {
+            MembershipOutput::Event(mut event) => {
+                match &mut event {
+                    MembershipEvent::Departed(brokers) => {
+                        brokers.iter_mut().for_each(|it| it.at = self.broker_time(it.at));
+                    }
                     MembershipEvent::Sealed => self.barrier.on_sealed(),
                     MembershipEvent::Metadata { proposal: Some(_), .. } => {
                         self.own_change_end = Some(self.membership.metadata_end());

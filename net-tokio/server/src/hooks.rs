@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tracing::Dispatch;
 use verdict_core::error::ErrorCode;
 use verdict_core::io::ConnId;
-use verdict_core::node::NodeView;
+use verdict_core::node::{Node, NodeView};
 use verdict_core::wire::{Request, RequestHeader, Response};
 
 pub use crate::dispatch::node_clock::ClockOffset;
@@ -85,6 +85,12 @@ pub trait Hooks: Send + Sync {
 
     /// Returns whether deferred markers must stay deferred.
     fn holds_markers(&self) -> bool;
+
+    /// Lets the hooks act on the node after each input, and whenever the clock offset is set. Returns
+    /// whether they have given it work, for which it needs a tick.
+    fn steer(&self, _node: &mut Node) -> bool {
+        false
+    }
 
     /// Called before the node handles an input.
     fn before_step(&self, _is_request: bool) {}

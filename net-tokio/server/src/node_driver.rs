@@ -389,13 +389,22 @@ impl NodeDriver {
     /// Returns the time to pass to `poll_output`. A clustered broker may send some responses only
     /// while its lease is valid. That must still hold after the response was built, so the clock is
     /// read again.
-    fn now_for_outputs(&self, input: Now) -> Now {
-        if self.cluster_io.is_some() { self.clock.now() } else { input }
+    fn now_for_outputs(&mut self, input: Now) -> Now {
+        if self.cluster_io.is_some() { self.read_clocks() } else { input }
+    }
+
+    /// Reads the clocks for the next call of the node, and tells it how far a test has advanced them.
+    fn read_clocks(&mut self) -> Now {
+        let (now, ahead) = self.clock.now_and_ahead();
+        if !ahead.is_zero() {
+            self.node.set_skipped_time(micros(ahead));
+        }
+        now
     }
 
     fn step(&mut self, input: Input) {
         let request_id = if let Input::Request { id, .. } = &input { Some(*id) } else { None };
-        let now = self.clock.now();
+        let now = self.read_clocks();
         let may_change_membership = matches!(input, Input::Cluster(_) | Input::Tick);
         // The only request that changes the health is a ping, which can make the broker ready.
         let may_change_health = request_id.is_none() || !self.health.is_ready();
@@ -407,7 +416,9 @@ impl NodeDriver {
         let cause = TurnCause::from(&input);
         let cpu_sample = self.cpu_sampler.begin_step();
         self.node.handle(now, input);
-        while let Some(output) = self.node.poll_output(self.now_for_outputs(now)) {
+        while let polled_at = self.now_for_outputs(now)
+            && let Some(output) = self.node.poll_output(polled_at)
+        {
             // An injected crash discards the outputs that are still pending.
             if self.hooks.as_ref().is_some_and(|hooks| hooks.crashed_at_mark()) {
                 return;
@@ -645,7 +656,8 @@ impl StateMachine for NodeDriver {
         if admitted && self.is_over() {
             return true;
         }
-        let due = self.node.next_timeout().is_some_and(|at| at <= now);
+        let is_steered = self.hooks.as_ref().is_some_and(|hooks| hooks.steer(&mut self.node));
+        let due = is_steered || self.node.next_timeout().is_some_and(|at| at <= now);
         if due {
             self.feed(Input::Tick);
         } else if let Some(hooks) = &self.hooks {

@@ -310,8 +310,7 @@ impl RunningServer {
         workers.extend(worker);
         let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         let scheduler = RequestScheduler::new(&broker, io_hints, processors);
-        let locks =
-            settings.bucket().map(|it| ProcessLocks::acquire(it, broker.node_id, &env.files));
+        let locks = process_locks(settings, env);
         let driver = NodeDriver::new(NodeDriverParts {
             has_authorizer: broker.authorizer_class_name.is_some(),
             node: new_node(settings, broker, locks.as_ref())?,
@@ -490,6 +489,13 @@ fn effective_listeners(served: &[BoundListener]) -> (String, String) {
             format!("{name}://{}", listeners::address(advertised_address))
         }),
     )
+}
+
+fn process_locks(settings: &ServerConfig, env: &Env) -> Option<ProcessLocks> {
+    settings.bucket().map(|bucket| match settings.test_bucket {
+        Some(_) => ProcessLocks::in_process(&env.files),
+        None => ProcessLocks::acquire(bucket, settings.broker.node_id, &env.files),
+    })
 }
 
 fn new_node(

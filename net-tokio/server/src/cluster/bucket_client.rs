@@ -15,6 +15,7 @@ use super::bucket_error::BucketError;
 use super::journal_bucket::{self, DATA_PREFIX};
 use super::request::{Progress, ProgressFn};
 use super::store::Store;
+use crate::config::MemoryBucket;
 
 /// The environment variable that names the journal bucket. The same name followed by `_` is the
 /// prefix of the variables that apply only to that bucket.
@@ -77,6 +78,10 @@ impl BucketClient {
         let journal = journal.or(variable.as_deref()).filter(|name| !name.is_empty());
         let journal = journal.map(|name| open(name, Some(&format!("{JOURNAL_VARIABLE}_"))));
         Ok(Self::new(open(name, None)?, journal.transpose()?))
+    }
+
+    pub(super) fn in_memory(bucket: &MemoryBucket) -> Self {
+        Self::new(Store::in_memory(bucket), None)
     }
 
     /// Returns the bucket's name for use in messages.

@@ -44,6 +44,9 @@ impl InterBrokerConfig {
     pub(crate) fn read(settings: &ServerConfig) -> Result<Self, InvalidConfig> {
         let properties = settings.properties();
         let named = match (properties.get(LISTENER), properties.get(PROTOCOL)) {
+            _ if settings.test_bucket.is_some() => {
+                settings.further.last().map(|listener| (LISTENER, listener.name.as_str()))
+            }
             (Some(_), Some(_)) => {
                 let reason = format!("cannot be set together with {LISTENER}; remove one of them");
                 return Err(InvalidConfig::new(PROTOCOL, reason));

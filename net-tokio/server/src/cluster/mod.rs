@@ -92,7 +92,10 @@ impl ClusterIoConfig {
     pub fn read(settings: &ServerConfig) -> Result<Option<Self>, ServeError> {
         let Some(name) = settings.bucket() else { return Ok(None) };
         let broker = &settings.broker;
-        let bucket = BucketClient::open_cluster(name, settings.journal_bucket());
+        let bucket = match &settings.test_bucket {
+            Some(bucket) => Ok(BucketClient::in_memory(bucket)),
+            None => BucketClient::open_cluster(name, settings.journal_bucket()),
+        };
         let bucket = bucket.map_err(|error| ServeError::Unusable(error.to_string()))?;
         #[cfg(not(madsim))]
         for store in std::iter::once(&bucket.main).chain(&bucket.journal) {

@@ -43,15 +43,24 @@ impl ObjectBucket {
         let are_credentials_rejected = Arc::default();
         let backend = open_store(address, variable_prefix, &are_credentials_rejected)?;
         Ok(Self {
-            name: address.to_string(),
+            #[cfg(not(madsim))]
+            directory: address.directory().map(super::directory_writer::DirectoryWriter::new),
+            are_credentials_rejected,
+            ..Self::new(address.to_string(), backend)
+        })
+    }
+
+    pub(super) fn new(name: String, backend: Backend) -> Self {
+        Self {
+            name,
             backend,
             rejected_puts: Mutex::default(),
             #[cfg(not(madsim))]
-            directory: address.directory().map(super::directory_writer::DirectoryWriter::new),
+            directory: None,
             #[cfg(not(madsim))]
             directory_threads: Box::new(super::directory_threads::DirectoryThreads::new()),
-            are_credentials_rejected,
-        })
+            are_credentials_rejected: Arc::default(),
+        }
     }
 
     /// See [`Store::request`](super::store::Store::request).

@@ -22,6 +22,11 @@ pub(crate) struct ProcessLocks {
 }
 
 impl ProcessLocks {
+    /// Returns the lock of a broker in a test cluster, which starts a broker only after its predecessor has ended.
+    pub(crate) fn in_process(files: &Arc<dyn FileSystem>) -> Self {
+        Self { names: vec!["test cluster".to_owned()], _files: Arc::clone(files), _socket: None }
+    }
+
     /// Takes the locks that are available. Without any, a restart is only slower.
     pub(crate) fn acquire(bucket: &str, node_id: i32, files: &Arc<dyn FileSystem>) -> Self {
         let mut locks = Self { names: Vec::new(), _files: Arc::clone(files), _socket: None };

@@ -9,10 +9,12 @@ use verdict_core::cluster::{BucketOp, BucketOutcome, BucketQueue};
 use super::address::BucketAddress;
 use super::backends::OpenFailure;
 use super::bucket_error::BucketError;
+use super::listing::Backend;
 use super::object_bucket::ObjectBucket;
 #[cfg(not(madsim))]
 use super::postgres::PostgresBucket;
 use super::request::{Progress, ProgressFn, method};
+use crate::config::MemoryBucket;
 
 /// One bucket of an object store, a directory or a database.
 pub(super) struct Store {
@@ -40,6 +42,12 @@ impl Store {
         }
         let kind = StoreKind::Objects(ObjectBucket::open(address, variable_prefix)?);
         Ok(Self { name, kind })
+    }
+
+    pub(super) fn in_memory(bucket: &MemoryBucket) -> Self {
+        let name = MemoryBucket::NAME.to_owned();
+        let backend = Backend { store: bucket.objects(), pages: None };
+        Self { kind: StoreKind::Objects(ObjectBucket::new(name.clone(), backend)), name }
     }
 
     #[cfg(not(madsim))]

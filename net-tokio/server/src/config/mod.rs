@@ -10,6 +10,7 @@ mod environment;
 mod ineffective_security;
 pub(crate) mod journal_size;
 pub mod listener_security;
+mod memory_bucket;
 pub(crate) mod resources;
 #[cfg(test)]
 mod security_tests;
@@ -33,6 +34,8 @@ use verdict_transport::placeholders::ResolvedValue;
 use verdict_transport::properties::Properties;
 
 pub use self::environment::ContainerEnvironment;
+#[doc(hidden)]
+pub use self::memory_bucket::MemoryBucket;
 pub use self::server_properties::ServerProperties;
 pub use self::sources::RawProperties;
 use crate::config::listener_security::{
@@ -64,6 +67,10 @@ pub struct ServerConfig {
     pub asked: ServerProperties,
     /// A hard limit on concurrent connections, which applies in addition to `max.connections`.
     pub connections_max: usize,
+    /// The bucket of a test cluster, which replaces `verdict.bucket`. Its brokers connect to each other
+    /// through their last listener.
+    #[doc(hidden)]
+    pub test_bucket: Option<MemoryBucket>,
 }
 
 /// A listener with its bound and advertised addresses.
@@ -85,6 +92,7 @@ impl Default for ServerConfig {
             listeners: ListenerProperties::default(),
             asked: ServerProperties::default(),
             connections_max: usize::MAX,
+            test_bucket: None,
         }
     }
 }
@@ -327,7 +335,7 @@ impl ServerConfig {
     /// Returns the cluster's bucket, or `None` for a standalone broker.
     #[must_use]
     pub fn bucket(&self) -> Option<&str> {
-        self.asked.bucket()
+        if self.test_bucket.is_some() { Some(MemoryBucket::NAME) } else { self.asked.bucket() }
     }
 
     /// Returns the value of `verdict.bucket.journal`.

@@ -34,17 +34,21 @@ impl NodeClock {
 
     /// Reads both clocks.
     pub(crate) fn now(&self) -> Now {
+        self.now_and_ahead().0
+    }
+
+    /// Reads both clocks, and the offset that they both include.
+    pub(crate) fn now_and_ahead(&self) -> (Now, Duration) {
         let mut now = match self.stopped_at_ms {
             Some(wall_ms) => Now { at: Timestamp(0), wall_ms },
             None => self.clock.now(),
         };
-        if let Some(offset) = &self.offset {
-            let offset = *offset.borrow();
-            let ahead_ms = i64::try_from(offset.ahead.as_millis()).unwrap_or(i64::MAX);
-            now.at.0 = now.at.0.saturating_add(micros(offset.ahead));
-            now.wall_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(offset.wall_ms);
-        }
-        now
+        let Some(offset) = &self.offset else { return (now, Duration::ZERO) };
+        let offset = *offset.borrow();
+        let ahead_ms = i64::try_from(offset.ahead.as_millis()).unwrap_or(i64::MAX);
+        now.at.0 = now.at.0.saturating_add(micros(offset.ahead));
+        now.wall_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(offset.wall_ms);
+        (now, offset.ahead)
     }
 
     /// Reads the monotonic clock.

@@ -3,6 +3,7 @@
 //! Its argument selects a mistake: `offsets-outside`, `commit-first`, `read-uncommitted`,
 //! `no-transactions`, `repeats-after-timeout`, or `late-refund`, which commits the offset of an order
 //! with the key `refund` instead of the next one. `timestamps` adds a field that differs in each run.
+//! `aborts-at-once` and `ignores-poll-errors` meet defects of librdkafka, and `flushes-before-abort` avoids the first.
 //! Any other argument selects the correct behaviour. Further arguments set client properties, as
 //! `NAME=VALUE`.
 //!
@@ -14,9 +15,9 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::error::KafkaResult;
-use rdkafka::message::Message;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::message::{BorrowedMessage, Message};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer, PurgeConfig};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use verdict_transport::clock::wall_ms;
 
@@ -65,6 +66,33 @@ fn new_producer(mode: &str) -> KafkaResult<BaseProducer> {
     Ok(producer)
 }
 
+fn poll<'a>(orders: &'a BaseConsumer, mode: &str) -> KafkaResult<Option<BorrowedMessage<'a>>> {
+    match orders.poll(TIMEOUT) {
+        // The consumer would never ask for its offsets again.
+        Some(Err(error @ KafkaError::MessageConsumption(RDKafkaErrorCode::NotCoordinator)))
+            if mode != "ignores-poll-errors" =>
+        {
+            Err(error)
+        }
+        polled => Ok(polled.and_then(Result::ok)),
+    }
+}
+
+fn abort_a_draft(producer: &BaseProducer, mode: &str) -> KafkaResult<()> {
+    producer.begin_transaction()?;
+    let draft = BaseRecord::to("receipts").key("draft").payload("{}");
+    producer.send(draft).map_err(|(error, _)| error)?;
+    if mode == "flushes-before-abort" {
+        producer.flush(TIMEOUT)?;
+    }
+    // This is the work that fails.
+    producer.poll(Duration::from_millis(100));
+    // The abort would discard the unsent record too, but this kind of producer must poll for its report.
+    producer.purge(PurgeConfig::default().queue());
+    producer.flush(TIMEOUT)?;
+    producer.abort_transaction(TIMEOUT)
+}
+
 /// Any error ends the process, and its supervisor starts it again.
 fn main() -> KafkaResult<()> {
     let mode = std::env::args().nth(1).unwrap_or_default();
@@ -82,7 +110,10 @@ fn main() -> KafkaResult<()> {
     let orders: BaseConsumer = with_arguments(&mut config).create()?;
     orders.subscribe(&["orders"])?;
     loop {
-        let Some(Ok(order)) = orders.poll(TIMEOUT) else { continue };
+        let Some(order) = poll(&orders, &mode)? else { continue };
+        if matches!(mode.as_str(), "aborts-at-once" | "flushes-before-abort") {
+            abort_a_draft(&producer, &mode)?;
+        }
         let key = order.key().unwrap_or_default();
         println!("charging {}", String::from_utf8_lossy(key));
         pay(key).expect("the bank responds");

@@ -203,7 +203,13 @@ pub fn main_with_version(version: String) -> ExitCode {
     } else {
         Level::INFO
     };
-    logging::start(cli.log.unwrap_or_else(|| Targets::new().with_default(level)), cli.log_format);
+    let mut targets = Targets::new().with_default(level);
+    if matches!(cli.command, Some(Command::Rehearse(_))) {
+        // A cluster warns of each broker that a fault has stopped.
+        let modules = ["verdict_core::cluster", "verdict_server::cluster"];
+        targets = targets.with_targets(modules.map(|module| (module, Level::ERROR)));
+    }
+    logging::start(cli.log.unwrap_or(targets), cli.log_format);
     if let Err(error) = verdict_server::platform::raise_open_file_limit() {
         tracing::warn!(%error, "failed to raise the open file limit");
     }

@@ -24,4 +24,5 @@ mod sigkill;
 mod sockets;
 #[path = "../support/mod.rs"]
 mod support;
+mod test_cluster;
 mod zombies;

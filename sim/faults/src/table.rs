@@ -117,7 +117,7 @@ faults! {
     Shutdown = "shutdown" {
         effect: "The broker shuts down cleanly, and starts again.",
         recorded_as: Some("node stopped"),
-        tools: &[(Scenario, ""), (Random, ""), (Torture, "")],
+        tools: &[(Scenario, ""), (Random, ""), (Kit, ""), (Torture, "")],
         arguments: &[Argument::OptionalBroker],
         rate: Rate::per_operation(Label::Stop, 8).outage(),
     }
@@ -243,7 +243,7 @@ faults! {
                  default, `transactions` or `offsets`. The others learn of the move `MS` later, or \
                  cannot reach the bucket for that time.",
         recorded_as: Some("leader moves"),
-        tools: &[(Scenario, "move"), (Random, "leader-change")],
+        tools: &[(Scenario, "move"), (Random, "leader-change"), (Kit, "")],
         arguments: &[Argument::OptionalTopic, Argument::Partition, Argument::Leader, Argument::Late],
         topology: Topology::Several,
         rate: Rate::per_operation(Label::LeaderMoves, 60).clustered().outage(),
@@ -560,7 +560,7 @@ faults! {
     }
     MoveCoordinator = "move-coordinator" {
         effect: "Like `move-leader`, for the coordinator of a transactional ID or of a group.",
-        tools: &[(Scenario, "")],
+        tools: &[(Scenario, ""), (Kit, "")],
         arguments: &[Argument::Coordinated, Argument::Leader, Argument::Late],
         topology: Topology::Several,
     }

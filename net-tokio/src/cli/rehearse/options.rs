@@ -87,6 +87,9 @@ pub(in crate::cli) struct Options {
     /// Restart the command up to N times if it fails. A service is always restarted [default: 0]
     #[arg(long, value_name = "N", help_heading = PROGRAM)]
     pub(super) restarts: Option<u32>,
+    /// Number of brokers in every run [default: 1, and 3 for the moves that a pass of a service adds]
+    #[arg(long, value_name = "N", help_heading = PROGRAM)]
+    pub(super) brokers: Option<usize>,
     /// Set a broker property. Can be repeated
     #[arg(short = 'o', value_name = "KEY=VALUE", help_heading = PROGRAM)]
     pub(super) broker: Vec<String>,
@@ -210,6 +213,8 @@ impl Options {
                 }
             }
         }
+        self.brokers =
+            self.brokers.or(replayed.as_ref().and_then(|it| it.brokers).filter(|it| *it > 1));
         // TOML has only signed integers.
         self.runs = self.runs.map(|runs| runs.min(i64::MAX.cast_unsigned()));
         table.extend(self.to_table()?);

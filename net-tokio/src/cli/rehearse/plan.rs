@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use verdict_server::config::{RawProperties, ServerConfig};
 use verdict_testkit::exactly_once_check::ExactlyOnceCheck;
-use verdict_testkit::fault_injection::SETTINGS;
+use verdict_testkit::fault_injection::{BROKERS_MAX, SETTINGS};
 use verdict_testkit::rehearse::{
     CLIENT_TIMEOUT_DEFAULT, Expectation, FAULT_KINDS, RehearsalPlan, ServicePlan, fault_names,
 };
@@ -69,6 +69,10 @@ pub(super) fn build(options: &Options, directory: PathBuf) -> Result<RehearsalPl
     )?;
     let by = options.by.as_deref().map(|by| parse("match", by)).transpose()?.unwrap_or_default();
     validate_dependencies(options)?;
+    require(
+        options.brokers.is_none_or(|brokers| (1..=BROKERS_MAX).contains(&brokers)),
+        &format!("--brokers must be between 1 and {BROKERS_MAX}"),
+    )?;
     let plan = RehearsalPlan {
         command: options.command.clone(),
         env: variables::resolve(options.env.iter().map(String::as_str))?,

@@ -16,6 +16,7 @@ use crate::cli::{CliError, EXIT_ADDRESS, EXIT_FAILURE};
 
 pub(super) fn run(
     mut config: ServerConfig,
+    brokers: usize,
     address: &str,
     until_stdin_closes: bool,
 ) -> Result<(), CliError> {
@@ -29,7 +30,7 @@ pub(super) fn run(
         .build()
         .map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let stdin = if until_stdin_closes { Some(stdin_closed()?) } else { None };
-    runtime.block_on(serve(config, address, stdin))
+    runtime.block_on(serve(config, brokers, address, stdin))
 }
 
 /// Returns a receiver that completes when stdin is closed. Any input is discarded.
@@ -48,6 +49,7 @@ fn stdin_closed() -> Result<oneshot::Receiver<()>, CliError> {
 
 async fn serve(
     config: ServerConfig,
+    brokers: usize,
     address: &str,
     stdin: Option<oneshot::Receiver<()>>,
 ) -> Result<(), CliError> {
@@ -62,7 +64,7 @@ async fn serve(
     let (phase, mut phases) = watch::channel(LifecycleState::Run);
     let signals = handle_signals(phase).map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     tokio::spawn(signals);
-    let injector = Arc::new(FaultInjector::default());
+    let injector = Arc::new(FaultInjector::with_brokers(brokers));
     let (ready, is_ready) = oneshot::channel();
     let supervisor = fault_injection::supervise(config, Arc::clone(&injector), |broker| {
         // The receiver is gone only during shutdown.

@@ -18,7 +18,7 @@ use verdict_migrate::bucket::upload;
 use verdict_server::config::{ContainerEnvironment, RawProperties, ServerConfig};
 use verdict_server::server::{Env, ExitCause, LifecycleState, ServeError, serve_with_exit_cause};
 use verdict_server::storage::{DataDir, DiskFiles, is_verdict_dir};
-use verdict_testkit::fault_injection::SETTINGS;
+use verdict_testkit::fault_injection::{BROKERS_MAX, SETTINGS};
 use verdict_transport::listeners::{host_and_port, reachable};
 
 use super::{CliError, EXIT_CONFIG, EXIT_DATA_DIR, EXIT_FAILURE, EXIT_SECOND_SIGNAL, entropy};
@@ -70,6 +70,10 @@ pub(super) struct ServeFlags {
     /// clock. Port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", requires = "ephemeral", conflicts_with_all = STORAGE_FLAGS)]
     control: Option<String>,
+    /// Run a test cluster of this many brokers in this process, behind the listen address. Requires
+    /// --control [default: 1]
+    #[arg(long, value_name = "N", requires = "control", conflicts_with_all = STORAGE_FLAGS, value_parser = clap::builder::RangedU64ValueParser::<usize>::from(1..=BROKERS_MAX as u64))]
+    brokers: Option<usize>,
     /// Serve the web console with its record browser, and the metrics [default address: 127.0.0.1:9404]
     #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:9404", value_parser = console_address)]
     console: Option<String>,
@@ -103,7 +107,7 @@ pub(super) fn run(Options { file, flags: args }: Options) -> Result<(), CliError
     let mut config = load_config(file.as_deref().or(args.config.as_deref()), &args)?;
     apply_resource_limits(&mut config, &args);
     if let Some(control) = &args.control {
-        return control::run(config, control, args.until_stdin_closes);
+        return control::run(config, args.brokers.unwrap_or(1), control, args.until_stdin_closes);
     }
     let runtime = new_runtime().map_err(|error| CliError::new(EXIT_FAILURE, error))?;
     let preparation = runtime.block_on(async { exit_on_signal().map(tokio::spawn) });

@@ -1,5 +1,6 @@
 //! Request and response bodies of the control API.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -81,6 +82,8 @@ pub(super) struct BrokerState {
     serves: bool,
     held_at: Option<&'static str>,
     advanced_ms: u128,
+    brokers: usize,
+    roles: BTreeMap<String, usize>,
 }
 
 impl BrokerState {
@@ -91,6 +94,8 @@ impl BrokerState {
             serves: injector.is_serving(),
             held_at: injector.held_at(),
             advanced_ms: injector.ahead().as_millis(),
+            brokers: injector.brokers(),
+            roles: injector.roles(),
         }
     }
 }

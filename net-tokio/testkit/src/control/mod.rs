@@ -10,7 +10,7 @@ mod events;
 mod groups;
 mod topics;
 
-use crate::counterexample::{Supervisor, translate};
+use crate::counterexample::{Supervisor, Translation, translate};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +115,7 @@ async fn openapi() -> Response {
 }
 
 async fn broker(State(state): State<ControlState>) -> Response {
+    state.injector.roles_current().await;
     json(StatusCode::OK, &BrokerState::of(&state.injector, state.broker))
 }
 
@@ -126,7 +127,7 @@ async fn add_fault(
     State(state): State<ControlState>,
     JsonBody(fault): JsonBody<Fault>,
 ) -> Result<Response, ApiError> {
-    let number = state.injector.fault(&fault).map_err(ApiError::bad_request)?;
+    let number = state.injector.completed_fault(&fault).await.map_err(ApiError::bad_request)?;
     let status = state.injector.faults().into_iter().find(|status| status.fault == number);
     Ok(json(StatusCode::CREATED, &status))
 }
@@ -134,8 +135,9 @@ async fn add_fault(
 async fn translate_counterexample(
     JsonBody(body): JsonBody<CounterexampleRequest>,
 ) -> Result<Response, ApiError> {
-    let faults = translate(&body.scenario, Supervisor::Test).map_err(ApiError::bad_request)?;
-    Ok(json(StatusCode::OK, &serde_json::json!({ "faults": faults })))
+    let Translation { faults, brokers } =
+        translate(&body.scenario, Supervisor::Test).map_err(ApiError::bad_request)?;
+    Ok(json(StatusCode::OK, &serde_json::json!({ "faults": faults, "brokers": brokers })))
 }
 
 async fn fault(

@@ -49,8 +49,25 @@ impl FaultyBroker {
     /// Panics if a property is invalid or the broker fails to start.
     #[must_use]
     pub fn start_with(properties: &[(&str, &str)]) -> Self {
+        Self::start_cluster(1, properties)
+    }
+
+    /// Starts a cluster of the brokers `b0`, `b1` and so on, behind one bootstrap address. Its
+    /// partitions and coordinators move only when a fault moves them.
+    ///
+    /// ```no_run
+    /// use verdict_testkit::fault_injection::{Fault, FaultyBroker};
+    ///
+    /// let cluster = FaultyBroker::start_cluster(3, &[]);
+    /// cluster.fault(&Fault::at_request("EndTxn", "move-coordinator payments-1"));
+    /// ```
+    ///
+    /// # Panics
+    /// Panics unless there are 1 to 9 brokers, if a property is invalid, or if a broker fails to start.
+    #[must_use]
+    pub fn start_cluster(brokers: usize, properties: &[(&str, &str)]) -> Self {
         let settings = settings(&[&SETTINGS, properties].concat());
-        let injector = Arc::new(FaultInjector::default());
+        let injector = Arc::new(FaultInjector::with_brokers(brokers));
         let (ready, is_ready) = mpsc::channel();
         let supervisor = supervise(settings, Arc::clone(&injector), move |address| {
             // This fails only if the test has stopped waiting.
@@ -78,10 +95,14 @@ impl FaultyBroker {
         self.optional_faults.lock().unwrap_or_else(PoisonError::into_inner).insert(fault);
     }
 
-    fn unfired_faults(&self) -> Vec<Fault> {
+    fn unfired_faults(&self) -> Vec<String> {
         let optional = self.optional_faults.lock().unwrap_or_else(PoisonError::into_inner);
         let faults = self.injector.faults().into_iter();
-        faults.filter(|it| !it.struck && !optional.contains(&it.fault)).map(|it| it.asked).collect()
+        let describe = |status: FaultStatus| {
+            let fault = serde_json::to_string(&status.asked).unwrap_or_default();
+            status.reason.map_or(fault.clone(), |reason| format!("{fault} ({reason})"))
+        };
+        faults.filter(|it| !it.struck && !optional.contains(&it.fault)).map(describe).collect()
     }
 
     /// Returns the address to use as `bootstrap.servers`.
@@ -122,6 +143,15 @@ impl FaultyBroker {
     /// timeouts and retention.
     pub fn advance(&self, time: Duration) {
         block_on(self.injector.advanced(time));
+    }
+
+    /// Returns the number of the broker that has each role, such as `leader(orders-0)` or
+    /// `coordinator(group:billing)`. A coordinator is listed once a client has used it. A single broker
+    /// has no such list.
+    #[must_use]
+    pub fn roles(&self) -> BTreeMap<String, usize> {
+        block_on(self.injector.roles_current());
+        self.injector.roles()
     }
 
     /// Creates a topic.
@@ -169,12 +199,13 @@ impl FaultyBroker {
         );
     }
 
-    /// Registers a fault and returns its number.
+    /// Registers a fault and returns its number. On a cluster, a move or a takeover without a trigger
+    /// is complete when this returns.
     ///
     /// # Panics
     /// Panics if the fault is invalid.
     pub fn fault(&self, fault: &Fault) -> u64 {
-        self.injector.fault(fault).expect("invalid fault")
+        block_on(self.injector.completed_fault(fault)).expect("invalid fault")
     }
 }
 
@@ -198,8 +229,8 @@ impl Drop for FaultyBroker {
             return;
         }
         let message = format!(
-            "these faults never fired: {}. Correct their triggers, or call make_optional.",
-            serde_json::to_string(&unfired).unwrap_or_default()
+            "these faults never fired: [{}]. Correct their triggers, or call make_optional.",
+            unfired.join(",")
         );
         assert!(!self.has_strict_faults, "{message}");
         // The test harness would hide the output of `eprintln!`.

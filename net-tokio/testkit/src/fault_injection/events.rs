@@ -16,6 +16,9 @@ const RETAINED_MAX: usize = 500_000;
 pub struct TimedEvent {
     /// Microseconds since the fault injector was created.
     pub at_us: u64,
+    /// The broker that the event concerns, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broker: Option<usize>,
     /// The event.
     #[serde(flatten)]
     pub event: Event,
@@ -57,6 +60,13 @@ pub enum Event {
     Continued,
     /// The broker crashed.
     Crashed,
+    /// The broker began a clean shutdown.
+    Stopping,
+    /// The broker of a cluster has got a role, or a client has used that role for the first time.
+    Role {
+        /// The role, such as `leader(orders-0)` or `coordinator(group:billing)`.
+        role: String,
+    },
     /// The broker became ready.
     Ready,
     /// The offsets of a partition of a non-internal topic changed.
@@ -102,6 +112,7 @@ pub struct RequestInfo {
 
 pub(super) struct EventLog {
     start: Instant,
+    is_cluster: bool,
     /// The number of the oldest retained event.
     first: u64,
     retained: VecDeque<TimedEvent>,
@@ -109,9 +120,9 @@ pub(super) struct EventLog {
 }
 
 impl EventLog {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_cluster: bool) -> Self {
         let (kept, counts) = (VecDeque::new(), BTreeMap::new());
-        Self { start: Instant::now(), first: 0, retained: kept, counts }
+        Self { start: Instant::now(), is_cluster, first: 0, retained: kept, counts }
     }
 
     pub(super) fn now_us(&self) -> u64 {
@@ -123,11 +134,19 @@ impl EventLog {
     }
 
     pub(super) fn add(&mut self, event: Event) {
+        self.push(None, event);
+    }
+
+    pub(super) fn add_for(&mut self, broker: usize, event: Event) {
+        self.push(self.is_cluster.then_some(broker), event);
+    }
+
+    fn push(&mut self, broker: Option<usize>, event: Event) {
         if self.retained.len() == RETAINED_MAX {
             self.retained.pop_front();
             self.first += 1;
         }
-        self.retained.push_back(TimedEvent { at_us: self.now_us(), event });
+        self.retained.push_back(TimedEvent { at_us: self.now_us(), broker, event });
     }
 
     /// Records the arrival of a request and returns its description.
@@ -142,7 +161,7 @@ impl EventLog {
             id: message.id.clone(),
             group: message.group.clone(),
         };
-        self.add(Event::Request(info.clone()));
+        self.add_for(message.broker, Event::Request(info.clone()));
         info
     }
 
@@ -150,13 +169,5 @@ impl EventLog {
         let skip = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let next = self.first + self.retained.len() as u64;
         (self.retained.iter().skip(skip).cloned().collect(), next)
-    }
-}
-
-impl RequestInfo {
-    /// Returns the attributes that fault triggers match on.
-    pub(super) fn message(&self) -> MessageAttributes {
-        let Self { client, api, id, group, .. } = self;
-        MessageAttributes { api, client: Arc::clone(client), id: id.clone(), group: group.clone() }
     }
 }

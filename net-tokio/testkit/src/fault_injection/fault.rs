@@ -5,6 +5,7 @@ use verdict_core::marks::Mark;
 use verdict_faults::{Message, NameError, Spelled, Tool};
 
 use super::parse::{FaultAction, Trigger, parse_mark};
+use super::roles::BrokerName;
 
 /// A fault that fires once.
 ///
@@ -52,6 +53,9 @@ pub struct At {
     /// Matches only messages with this group id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// Matches only requests to the leader of this partition, such as `orders-0`, that list it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partition: Option<String>,
     /// Fires when the broker reaches this coverage mark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mark: Option<String>,
@@ -70,7 +74,7 @@ pub struct At {
 }
 
 impl At {
-    fn is_now(&self) -> bool {
+    pub(super) fn is_now(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -118,6 +122,13 @@ impl Fault {
         self
     }
 
+    /// Restricts the fault to requests that list this partition, such as `orders-0`.
+    #[must_use]
+    pub fn of_partition(mut self, partition: &str) -> Self {
+        self.at.partition = Some(partition.to_owned());
+        self
+    }
+
     /// Sets the occurrence of the trigger at which the fault fires, starting at 1.
     #[must_use]
     pub const fn nth(mut self, nth: u64) -> Self {
@@ -131,6 +142,48 @@ impl Fault {
     /// Returns an error if the trigger or the action is invalid, or if they cannot be combined.
     pub fn check(&self) -> Result<(), BadFault> {
         self.parse().map(drop)
+    }
+
+    /// Like [`Self::check`], and rejects a fault that needs more brokers than there are.
+    pub(crate) fn check_for(&self, brokers: usize) -> Result<(), BadFault> {
+        let needed = self.brokers_needed()?;
+        if needed <= brokers {
+            return Ok(());
+        }
+        let act = &self.act;
+        Err(BadFault(format!(
+            "action `{act}` needs a cluster of at least {needed} brokers, not {brokers}"
+        )))
+    }
+
+    /// Returns the action, unless it is invalid or only a rehearsal can apply it.
+    pub(crate) fn action(&self) -> Option<FaultAction> {
+        FaultAction::parse(self.spelled(Tool::Kit).ok()?).ok()
+    }
+
+    /// Returns the partitions, transactional ids and groups that the action names, in order.
+    pub(crate) fn role_subjects(&self) -> Vec<String> {
+        let (moved, broker) = match self.action() {
+            Some(FaultAction::Move(role, to)) => (Some(role), to),
+            Some(FaultAction::Crash(broker, _) | FaultAction::Shutdown(broker, _)) => {
+                (None, broker)
+            }
+            _ => (None, None),
+        };
+        let held = if let Some(BrokerName::Of(role)) = broker { Some(role) } else { None };
+        moved.iter().chain(&held).filter_map(|role| role.subject().map(str::to_owned)).collect()
+    }
+
+    fn brokers_needed(&self) -> Result<usize, BadFault> {
+        let (at_least, named) = match self.parse()?.2 {
+            FaultAction::Move(_, to) => (2, to),
+            FaultAction::Crash(broker, _) | FaultAction::Shutdown(broker, _) => (1, broker),
+            _ => (1, None),
+        };
+        Ok(match named {
+            Some(BrokerName::Number(number)) => number.saturating_add(1).max(at_least),
+            _ => at_least,
+        })
     }
 
     /// Parses and validates the trigger and the `after` mark.
@@ -236,6 +289,10 @@ mod tests {
             (r#"{"at":{"client":"a"},"do":"crash"}"#, "require a request or response"),
             (r#"{"at":{"request":"Fetch","ready":true},"do":"crash"}"#, "only one of"),
             (r#"{"at":{"request":"Fetch"},"nth":0,"do":"drop"}"#, "at least 1"),
+            (r#"{"at":{"request":"Produce","partition":"t"},"do":"drop"}"#, "such as `orders-0`"),
+            (r#"{"at":{"request":"EndTxn","partition":"t-0"},"do":"drop"}"#, "lists no partition"),
+            (r#"{"do":"move-leader t-0 2"}"#, "`move-leader PARTITION [BROKER]`"),
+            (r#"{"do":"shutdown leader"}"#, "`shutdown [BROKER] [MS]`"),
             (r#"{"do":"hold"}"#, "without a trigger"),
             (r#"{"do":"jump -9223372036854775807"}"#, "ten years"),
         ] {

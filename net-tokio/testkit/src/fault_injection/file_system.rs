@@ -15,11 +15,12 @@ use super::parse::FaultAction;
 pub(super) struct FaultyFileSystem {
     pub(super) files: MemoryFiles,
     pub(super) injector: Arc<FaultInjector>,
+    pub(super) broker: usize,
 }
 
 impl FileSystem for FaultyFileSystem {
     fn perform(&self, op: FileOp) -> FileResult {
-        self.injector.before_file_op(&op)?;
+        self.injector.before_file_op(self.broker, &op)?;
         self.files.perform(op)
     }
 
@@ -37,10 +38,10 @@ const fn is_mutation(op: &FileOp) -> bool {
 impl FaultInjector {
     /// Applies the faults for a file operation before it is performed. May block the calling
     /// thread.
-    fn before_file_op(&self, op: &FileOp) -> Result<(), FileError> {
+    fn before_file_op(&self, broker: usize, op: &FileOp) -> Result<(), FileError> {
         let (actions, releases) =
-            self.fire(|trigger| trigger.matches_file_op(op.name(), op.path()));
-        for action in actions {
+            self.fire(broker, |trigger| trigger.matches_file_op(op.name(), op.path()));
+        for (number, action) in actions {
             match action {
                 FaultAction::DiskIo | FaultAction::DiskNoSpace => {
                     self.state().has_failed_disk = true;
@@ -50,14 +51,15 @@ impl FaultInjector {
                         FileError::NoSpace
                     });
                 }
-                FaultAction::Hold => self.hold_at(op.name(), releases),
-                action => self.apply_to_broker(&action),
+                FaultAction::Hold => self.hold_at(broker, op.name(), releases),
+                action => drop(self.apply_triggered(number, &action, broker)),
             }
         }
         if is_mutation(op) {
             let blocks_disk = |held: &'static str| held != DECIDED.name();
-            let held =
-                self.released.wait_while(self.state(), |state| state.held.is_some_and(blocks_disk));
+            let held = self.released.wait_while(self.state(), |state| {
+                state.brokers[broker].held.is_some_and(blocks_disk)
+            });
             drop(held.unwrap_or_else(PoisonError::into_inner));
         }
         Ok(())

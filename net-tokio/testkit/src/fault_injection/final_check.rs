@@ -4,16 +4,17 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use verdict_client::consumer::{ClusterReader, IsolationLevel};
-use verdict_client::{ClientError, ClientSecurity};
+use verdict_client::ClientError;
+use verdict_client::consumer::IsolationLevel;
 use verdict_core::batch::{batches, parse_marker};
 use verdict_core::types::{TopicPartition, TxnDecision};
 use verdict_judge::history::{
     BatchKind, ClientId, Event, History, ObservedBatch, ObservedFetch, PartitionNumber,
 };
 
+use super::FaultInjector;
 use super::history::TrafficRecorder;
-use super::{FaultInjector, INJECTOR_CLIENT_ID};
+use crate::topics::KitClient;
 
 /// The client id under which the final read appears in the history.
 const OBSERVER: ClientId = 0;
@@ -29,28 +30,18 @@ impl FaultInjector {
                 "the history is too long to check: it has reached the limit of one million events";
             return Err(ClientError::Protocol(message.to_owned()));
         }
-        let mut source = ClusterReader::connect(
-            &broker.to_string(),
-            &ClientSecurity::default(),
-            INJECTOR_CLIENT_ID,
-        )
-        .await?;
-        let overview = source.metadata().await?;
+        let mut source = KitClient::connect(broker).await?;
+        source.wait_for_markers().await;
+        let existing = source.partitions().await?;
         let (mut fetches, mut omitted) = (Vec::new(), Vec::new());
         for (topic, partition) in recorder.parts() {
             let part = recorder.part(&topic, partition);
             let topic_partition = TopicPartition::new(&*topic, partition);
-            let is_same = !recorder.deleted.contains(&topic);
-            let leader = overview
-                .partitions
-                .get(&topic_partition)
-                .filter(|_| is_same)
-                .map(|metadata| metadata.leader);
-            let read = match leader {
-                Some(leader) => {
-                    read_partition(&mut source, leader, &topic_partition, &recorder, part).await?
-                }
-                None => None,
+            let read = if existing.contains(&topic_partition) && !recorder.deleted.contains(&topic)
+            {
+                read_partition(&mut source, &topic_partition, &recorder, part).await?
+            } else {
+                None
             };
             match read {
                 Some(read) => fetches.extend(read),
@@ -79,8 +70,7 @@ impl FaultInjector {
 /// Reads a whole partition at both isolation levels. Returns `None` if records have been removed
 /// from it.
 async fn read_partition(
-    source: &mut ClusterReader,
-    leader: i32,
+    source: &mut KitClient,
     topic_partition: &TopicPartition,
     recorder: &TrafficRecorder,
     part: PartitionNumber,
@@ -88,17 +78,14 @@ async fn read_partition(
     let mut fetches = Vec::new();
     for isolation in [IsolationLevel::Uncommitted, IsolationLevel::Committed] {
         let mut from = 0;
-        if source.log_start(leader, topic_partition).await? != from {
+        if source.log_start(topic_partition).await? != from {
             return Ok(None);
         }
         let mut combined: Option<ObservedFetch> = None;
         loop {
-            let positions = [(topic_partition.clone(), from)];
-            let fetched = source.fetch_as(leader, &positions, 0, isolation).await?;
-            let Some(fetched) = fetched.into_iter().next() else { break };
-            if fetched.error_code != 0 {
-                return Err(ClientError::Refused(fetched.error_code.into()));
-            }
+            let Some(fetched) = source.fetch(topic_partition, from, isolation).await? else {
+                break;
+            };
             let mut read = Vec::new();
             for batch in batches(fetched.batches) {
                 let batch = batch.map_err(|error| ClientError::Protocol(error.to_string()))?;

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use kacrab_protocol::generated::leave_group_request::MemberIdentity;
 use kacrab_protocol::{KafkaString, generated as kafka};
 use serde::Serialize;
-use verdict_client::{Client, ClientError};
+use verdict_client::ClientError;
+use verdict_client::routing::Target;
 use verdict_core::wire::{Request, Response, streams};
 
-use super::INJECTOR_CLIENT_ID;
+use crate::topics::KitClient;
 
 const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 0;
 const CONSUMER_GROUP_HEARTBEAT_VERSION: i16 = 0;
@@ -41,7 +42,7 @@ pub(crate) struct GroupMember {
 
 /// Returns the members of a group. The list is empty if the group does not exist.
 pub(crate) async fn list(broker: SocketAddr, group: &str) -> Result<Vec<GroupMember>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
+    let mut client = KitClient::connect(broker).await?;
     members(&mut client, &name(group)).await
 }
 
@@ -51,25 +52,26 @@ pub(crate) async fn remove(
     group: &str,
     member: Option<&str>,
 ) -> Result<Vec<GroupMember>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
-    let group = name(group);
+    let mut client = KitClient::connect(broker).await?;
+    let (coordinator, group) = (Target::GroupCoordinator(group.to_owned()), name(group));
     let mut members = members(&mut client, &group).await?;
     members.retain(|one| member.is_none_or(|member| one.member == member));
     for one in &members {
         let (version, request) = leave_request(&group, one);
-        client.call(version, &request).await?;
+        client.call(&coordinator, version, &request).await?;
     }
     Ok(members)
 }
 
 async fn members(
-    client: &mut Client,
+    client: &mut KitClient,
     group: &KafkaString,
 ) -> Result<Vec<GroupMember>, ClientError> {
+    let to = &Target::GroupCoordinator(group.to_string());
     let data =
         kafka::ConsumerGroupDescribeRequestData::default().with_group_ids(vec![group.clone()]);
     let request = Request::ConsumerGroupDescribe(data);
-    let response = client.call(CONSUMER_GROUP_DESCRIBE_VERSION, &request).await?;
+    let response = client.call(to, CONSUMER_GROUP_DESCRIBE_VERSION, &request).await?;
     if let Response::ConsumerGroupDescribe(response) = response
         && response.groups.iter().all(|group| group.error_code == 0)
     {
@@ -79,7 +81,7 @@ async fn members(
             .collect());
     }
     let data = kafka::ShareGroupDescribeRequestData::default().with_group_ids(vec![group.clone()]);
-    let response = client.call(SHARE_GROUP_VERSION, &Request::ShareGroupDescribe(data)).await?;
+    let response = client.call(to, SHARE_GROUP_VERSION, &Request::ShareGroupDescribe(data)).await?;
     if let Response::ShareGroupDescribe(response) = response
         && response.groups.iter().all(|group| group.error_code == 0)
     {
@@ -90,7 +92,8 @@ async fn members(
     }
     let data =
         streams::DescribeRequest { group_ids: vec![group.as_str().into()], ..Default::default() };
-    let response = client.call(STREAMS_GROUP_VERSION, &Request::StreamsGroupDescribe(data)).await?;
+    let response =
+        client.call(to, STREAMS_GROUP_VERSION, &Request::StreamsGroupDescribe(data)).await?;
     if let Response::StreamsGroupDescribe(response) = response
         && response.groups.iter().all(|group| group.error_code == 0)
     {
@@ -100,7 +103,7 @@ async fn members(
             .collect());
     }
     let data = kafka::DescribeGroupsRequestData::default().with_groups(vec![group.clone()]);
-    let response = client.call(DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(data)).await?;
+    let response = client.call(to, DESCRIBE_GROUPS_VERSION, &Request::DescribeGroups(data)).await?;
     let Response::DescribeGroups(response) = response else { return Ok(Vec::new()) };
     let all = response.groups.into_iter().flat_map(|group| group.members);
     Ok(all.map(|one| member(&one.member_id, &one.client_id, GroupType::Classic)).collect())
@@ -148,6 +151,8 @@ fn name(name: &str) -> KafkaString {
 
 #[cfg(all(test, not(madsim)))]
 mod tests {
+    use verdict_client::Client;
+
     use super::*;
     use crate::test_broker::TestBroker;
 

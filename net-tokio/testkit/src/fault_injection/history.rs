@@ -60,6 +60,8 @@ pub(super) struct TrafficRecorder {
     by_identity: BTreeMap<RecordIdentity, u64>,
     /// The records whose Produce response was dropped.
     in_doubt: BTreeSet<u64>,
+    /// The records to which no broker has responded yet.
+    unanswered: BTreeSet<u64>,
     /// Topics that were deleted.
     pub(super) deleted: BTreeSet<String>,
     last_app: u64,
@@ -198,7 +200,7 @@ impl TrafficRecorder {
         }
     }
 
-    fn topic_name(&self, name: &str, id: u128) -> Option<String> {
+    pub(super) fn topic_name(&self, name: &str, id: u128) -> Option<String> {
         if name.is_empty() { self.topic_names.get(&id).cloned() } else { Some(name.to_owned()) }
     }
 
@@ -211,7 +213,15 @@ impl TrafficRecorder {
         header: &BatchHeader,
     ) {
         let (pid, epoch) = (header.producer_id, header.producer_epoch);
-        if pid < 0 || self.by_identity.contains_key(&identity(part, header, 0)) {
+        if pid < 0 {
+            return;
+        }
+        if self.by_identity.contains_key(&identity(part, header, 0)) {
+            // A crash can take the response to the earlier attempt with it.
+            let records = (0..header.record_count).filter_map(|nth| self.app(part, header, nth));
+            let unanswered: Vec<u64> =
+                records.filter(|app| self.unanswered.contains(app)).collect();
+            self.in_doubt.extend(unanswered);
             return;
         }
         let txn = match id.filter(|_| header.is_transactional()) {
@@ -233,6 +243,7 @@ impl TrafficRecorder {
             let app = self.last_app;
             let identity = identity(part, header, nth);
             self.by_identity.insert(identity, app);
+            self.unanswered.insert(app);
             let (_, _, _, sequence) = identity;
             let sent = Event::Sent { app, part, txn, pid, epoch, sequence };
             self.history.push(now_us, client, sent);
@@ -253,6 +264,7 @@ impl TrafficRecorder {
             let offset = (code == 0 && base_offset >= 0).then(|| base_offset + i64::from(nth));
             let app = self.by_identity.get(&identity(part, header, nth)).copied();
             let Some(app) = app else { continue };
+            self.unanswered.remove(&app);
             if !is_delivered {
                 self.in_doubt.insert(app);
                 continue;
@@ -273,4 +285,28 @@ fn identity(part: PartitionNumber, header: &BatchHeader, nth: i32) -> RecordIden
     let sequence = sequence % (i64::from(i32::MAX) + 1);
     let sequence = i32::try_from(sequence).unwrap_or(-1);
     (part, header.producer_id, header.producer_epoch, sequence)
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict_core::batch::BatchBuilder;
+    use verdict_core::error::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn rejected_retry_of_an_unanswered_batch_has_an_unknown_outcome() {
+        for (attempts, expected) in [(1, OpOutcome::Failed), (2, OpOutcome::Maybe)] {
+            let mut batch = BatchBuilder::new(0).producer(7, 0, 0);
+            batch.push(None, Some(b"v"), &[]);
+            let header = *batch.build().header();
+            let mut recorder = TrafficRecorder::default();
+            (0..attempts).for_each(|_| recorder.sent(0, 1, None, 1, &header));
+            let code = ErrorCode::NotLeaderOrFollower.code();
+            let rejected = PartitionProduceResponse::default().with_error_code(code);
+            recorder.send_ended(0, 1, 1, &header, &rejected, true);
+            let last = &recorder.history.entries.last().unwrap().event;
+            assert!(matches!(last, Event::SendEnded { outcome, .. } if *outcome == expected));
+        }
+    }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use verdict_core::wire::{Request, Response, code_name, code_of};
 use verdict_server::hooks::Disposition;
+use verdict_server::lifecycle::LifecycleState;
 
 use super::FaultInjector;
 use super::events::{Event, RequestInfo};
@@ -18,6 +19,7 @@ use super::parse::FaultAction;
 /// A request whose response will be intercepted.
 pub(super) struct TrackedRequest {
     info: RequestInfo,
+    message: MessageAttributes,
     /// Whether faults may fire at the response.
     is_counted: bool,
     pub(super) hold: Option<RequestHold>,
@@ -41,19 +43,24 @@ impl FaultInjector {
     pub(super) async fn intercept_request(
         &self,
         connection: u64,
-        message: &MessageAttributes,
+        message: MessageAttributes,
         request: &Request,
     ) -> (TrackedRequest, Disposition) {
-        let info = self.state().events.request(connection, message);
+        let info = {
+            let mut state = self.state();
+            let roles = state.placement.as_mut().map(|placement| placement.on_request(&message));
+            state.add_roles(roles.unwrap_or_default());
+            state.events.request(connection, &message)
+        };
         if let Some(work) = self.observer.as_ref().and_then(|observer| observer.prepare(&info)) {
             work.await;
         }
         let treatment = self.observer.as_ref().map_or(RequestTreatment::Counted, |observer| {
-            observer.on_request(self.now_us(), &info, request)
+            observer.on_request(self.now_us(), &info, &message.partitions, request)
         });
         let MessageFate { disposition, hold } = match treatment {
             RequestTreatment::Counted => {
-                self.apply_message_faults(MessageDirection::Request, &info).await
+                self.apply_message_faults(MessageDirection::Request, &info, &message).await
             }
             RequestTreatment::Exempt => MessageFate::of(Disposition::Deliver),
             RequestTreatment::Rejected(code) => MessageFate::of(Disposition::Reject(code)),
@@ -69,14 +76,14 @@ impl FaultInjector {
             state.recorder.on_request(now_us, &info, request);
         }
         let is_counted = treatment == RequestTreatment::Counted;
-        (TrackedRequest { info, is_counted, hold }, disposition)
+        (TrackedRequest { info, message, is_counted, hold }, disposition)
     }
 
     /// Applies the faults for a response, records it, and returns what the connection should do
     /// with it.
     pub(super) async fn intercept_response(
         &self,
-        TrackedRequest { info: request, is_counted, hold }: TrackedRequest,
+        TrackedRequest { info: request, message, is_counted, hold }: TrackedRequest,
         request_body: &Request,
         response: &Response,
     ) -> Disposition {
@@ -92,7 +99,9 @@ impl FaultInjector {
             observer.on_silence(self.now_us(), &request);
             Disposition::Hang
         } else if is_counted {
-            self.apply_message_faults(MessageDirection::Response, &request).await.disposition
+            self.apply_message_faults(MessageDirection::Response, &request, &message)
+                .await
+                .disposition
         } else {
             Disposition::Deliver
         };
@@ -120,7 +129,9 @@ impl FaultInjector {
         };
         let error = (code != 0).then(|| code_name(code));
         let lost = matches!(disposition, Disposition::Disconnect | Disposition::Hang);
-        self.state().events.add(Event::Response { request, error, late_ms, lost });
+        self.state()
+            .events
+            .add_for(message.broker, Event::Response { request, error, late_ms, lost });
         self.wake();
         disposition
     }
@@ -129,12 +140,12 @@ impl FaultInjector {
         &self,
         direction: MessageDirection,
         info: &RequestInfo,
+        message: &MessageAttributes,
     ) -> MessageFate {
-        let message = info.message();
         let mut disposition = Disposition::Deliver;
         let mut hold = None;
         let (actions, releases) =
-            self.fire_numbered(|trigger| trigger.matches_message(direction, &message));
+            self.fire(message.broker, |trigger| trigger.matches_message(direction, message));
         for (number, action) in actions {
             match action {
                 FaultAction::Drop => disposition = Disposition::Disconnect,
@@ -147,15 +158,22 @@ impl FaultInjector {
                         disposition = observer.on_fault(number, info).await;
                     }
                 }
-                FaultAction::Hold => self.hold_message(message.api, releases).await,
+                FaultAction::Hold => self.hold_message(message, releases).await,
                 FaultAction::HoldRequest => hold = Some(self.state().held_requests.hold()),
                 FaultAction::ReleaseRequest(nth) => self.release_before_message(number, nth).await,
-                // Never return: the crash closes the connection.
-                FaultAction::Crash(down) => {
-                    self.crash(down);
-                    std::future::pending::<()>().await;
+                FaultAction::Crash(..) | FaultAction::Shutdown(..) | FaultAction::Move(..) => {
+                    self.roles_current().await;
+                    let stopped = self.apply_triggered(number, &action, message.broker);
+                    if stopped == Some(LifecycleState::Kill) {
+                        // Never return: the crash closes the connection.
+                        std::future::pending::<()>().await;
+                    }
+                    self.change_completed().await;
+                    if stopped.is_some() && direction == MessageDirection::Request {
+                        disposition = Disposition::Disconnect;
+                    }
                 }
-                action => self.apply_to_broker(&action),
+                action => drop(self.apply_triggered(number, &action, message.broker)),
             }
         }
         self.wait_while_paused(&message.client).await;
@@ -207,10 +225,10 @@ impl FaultInjector {
     }
 
     /// Holds a message until the resume count exceeds `releases`.
-    async fn hold_message(&self, at: &'static str, releases: u64) {
-        self.state().events.add(Event::Held { at });
+    async fn hold_message(&self, message: &MessageAttributes, releases: u64) {
+        self.state().events.add_for(message.broker, Event::Held { at: message.api });
         self.wake();
-        self.wait(FOREVER, || self.state().releases > releases).await;
+        self.wait(FOREVER, || self.state().brokers[message.broker].releases > releases).await;
     }
 
     async fn wait_while_paused(&self, client: &str) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kacrab_protocol::KafkaString;
+use verdict_core::types::{TopicId, TopicPartition};
 use verdict_core::wire::{Request, RequestHeader, api_range};
 
 /// The direction of a message.
@@ -25,10 +26,19 @@ pub(crate) struct MessageAttributes {
     pub(crate) id: Option<String>,
     /// The group id, if the request has one.
     pub(crate) group: Option<String>,
+    /// The partitions that a request to their leader lists.
+    pub(crate) partitions: Vec<TopicPartition>,
+    /// The broker that received the request.
+    pub(crate) broker: usize,
 }
 
 impl MessageAttributes {
-    pub(crate) fn of(header: &RequestHeader, request: &Request) -> Self {
+    pub(super) fn of(
+        broker: usize,
+        header: &RequestHeader,
+        request: &Request,
+        topic_name: impl Fn(&str, TopicId) -> Option<String>,
+    ) -> Self {
         let text = |text: &KafkaString| Some(text.to_string());
         let (id, group) = match request {
             Request::InitProducerId(data) => (data.transactional_id.as_ref().and_then(text), None),
@@ -54,6 +64,44 @@ impl MessageAttributes {
             _ => (None, None),
         };
         let api = api_range(header.api_key).map_or("", |api| api.name);
-        Self { api, client: Arc::clone(&header.client_id), id, group }
+        let partitions = partitions_of(request, topic_name);
+        Self { api, client: Arc::clone(&header.client_id), id, group, partitions, broker }
     }
+}
+
+/// The APIs whose requests go to the leader of the partitions that they list.
+pub(crate) const LEADER_APIS: [&str; 5] =
+    ["Produce", "Fetch", "ListOffsets", "ShareFetch", "ShareAcknowledge"];
+
+fn partitions_of(
+    request: &Request,
+    topic_name: impl Fn(&str, TopicId) -> Option<String>,
+) -> Vec<TopicPartition> {
+    let mut all = Vec::new();
+    let mut add = |name: &str, id: TopicId, indices: &mut dyn Iterator<Item = i32>| {
+        if let Some(name) = topic_name(name, id) {
+            all.extend(indices.map(|index| TopicPartition::new(&*name, index)));
+        }
+    };
+    match request {
+        Request::Produce(data) => data.topics.iter().for_each(|it| {
+            add(it.name.as_str(), it.topic_id, &mut it.partitions.iter().map(|it| it.0));
+        }),
+        Request::Fetch(data) => data.topics.iter().for_each(|it| {
+            let indices = &mut it.partitions.iter().map(|it| it.partition);
+            add(it.topic.as_str(), it.topic_id.into(), indices);
+        }),
+        Request::ListOffsets(data) => data.topics.iter().for_each(|it| {
+            let indices = &mut it.partitions.iter().map(|it| it.partition_index);
+            add(it.name.as_str(), TopicId(0), indices);
+        }),
+        Request::ShareFetch(data) => data.topics.iter().for_each(|it| {
+            add("", it.topic_id.into(), &mut it.partitions.iter().map(|it| it.partition_index));
+        }),
+        Request::ShareAcknowledge(data) => data.topics.iter().for_each(|it| {
+            add("", it.topic_id.into(), &mut it.partitions.iter().map(|it| it.partition_index));
+        }),
+        _ => {}
+    }
+    all
 }

@@ -3,11 +3,15 @@
 //! The [`FaultInjector`] sees every point at which a fault can fire: each request and response
 //! ([`intercept`]), each file operation ([`file_system`]), and each coverage mark that the core
 //! reaches ([`mark_subscriber`]). Its faults, clock offset, events and disk survive when the broker
-//! crashes and the [`supervisor`] restarts it.
+//! crashes and the [`supervisor`] restarts it. It can also run a [`cluster`] of several brokers.
 //!
 //! For a broker without a fault injector, the overhead is one `Option` check per message.
 
+mod actions;
+mod bootstrap;
 mod broker;
+mod broker_status;
+mod cluster;
 mod events;
 mod fault;
 mod file_system;
@@ -21,6 +25,8 @@ mod mark_subscriber;
 mod message_attributes;
 mod observer;
 mod parse;
+mod placement;
+pub(crate) mod roles;
 mod state;
 mod supervisor;
 
@@ -32,13 +38,16 @@ use tokio::time::{Instant, timeout};
 use tracing::Dispatch;
 use verdict_server::hooks::ClockOffset;
 use verdict_server::lifecycle::LifecycleState;
-use verdict_server::storage::{MemoryDisk, PowerLoss};
 
 pub use self::broker::FaultyBroker;
+use self::broker_status::BrokerStatus;
 pub use self::events::{Event, RequestInfo, TimedEvent};
 pub use self::fault::{At, BadFault, Fault};
+pub(crate) use self::message_attributes::LEADER_APIS;
 pub(crate) use self::observer::{RequestTreatment, TrafficObserver};
-use self::parse::{FaultAction, Trigger};
+pub(crate) use self::parse::FaultAction;
+use self::parse::Trigger;
+use self::placement::RoleError;
 pub use self::state::FaultStatus;
 use self::state::InjectorState;
 pub use self::supervisor::supervise;
@@ -53,36 +62,46 @@ pub struct FaultInjector {
     changed: watch::Sender<()>,
     clock_offset: watch::Sender<ClockOffset>,
     mark_dispatch: Dispatch,
-    disk: MemoryDisk,
+    brokers: usize,
     observer: Option<Arc<dyn TrafficObserver>>,
 }
 
-/// The supervisor's next step after the broker has stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AfterStop {
-    /// Restart the broker after this delay.
-    Restart(Duration),
-    /// Do not restart the broker.
-    Exit,
-}
+/// The largest number of brokers in a test cluster.
+pub const BROKERS_MAX: usize = 9;
 
 impl Default for FaultInjector {
     fn default() -> Self {
-        Self {
-            state: Mutex::new(InjectorState::new()),
-            released: Condvar::new(),
-            changed: watch::Sender::new(()),
-            clock_offset: watch::Sender::new(ClockOffset::default()),
-            mark_dispatch: mark_subscriber::dispatch(),
-            disk: MemoryDisk::new(),
-            observer: None,
-        }
+        Self::with_brokers(1)
     }
 }
 
 impl FaultInjector {
-    pub(crate) fn with_observer(observer: Arc<dyn TrafficObserver>) -> Self {
-        Self { observer: Some(observer), ..Self::default() }
+    /// Creates an injector for a single broker, or for a cluster of brokers with the ids from 0 on.
+    ///
+    /// # Panics
+    /// Panics unless the number is from 1 to [`BROKERS_MAX`].
+    #[must_use]
+    pub fn with_brokers(brokers: usize) -> Self {
+        assert!((1..=BROKERS_MAX).contains(&brokers), "expected 1 to {BROKERS_MAX} brokers");
+        Self {
+            state: Mutex::new(InjectorState::new(brokers)),
+            released: Condvar::new(),
+            changed: watch::Sender::new(()),
+            clock_offset: watch::Sender::new(ClockOffset::default()),
+            mark_dispatch: mark_subscriber::dispatch(),
+            brokers,
+            observer: None,
+        }
+    }
+
+    pub(crate) fn with_observer(brokers: usize, observer: Arc<dyn TrafficObserver>) -> Self {
+        Self { observer: Some(observer), ..Self::with_brokers(brokers) }
+    }
+
+    /// Returns the number of brokers, including those that are down.
+    #[must_use]
+    pub const fn brokers(&self) -> usize {
+        self.brokers
     }
 
     /// Registers a fault whose action the observer applies, and returns its number.
@@ -100,7 +119,9 @@ impl FaultInjector {
     pub(crate) fn is_disrupted(&self) -> bool {
         let state = self.state();
         let is_paused = state.paused.values().any(|until| *until > Instant::now());
-        !state.is_ready || is_paused || state.delayed_until.is_some_and(|it| it > Instant::now())
+        !state.is_serving()
+            || is_paused
+            || state.delayed_until.is_some_and(|it| it > Instant::now())
     }
 
     /// Keeps the faults that have not fired from firing.
@@ -116,14 +137,35 @@ impl FaultInjector {
     /// Registers a fault and returns its number. A fault without a trigger fires immediately.
     ///
     /// # Errors
-    /// Returns an error if the fault is invalid.
+    /// Returns an error if the fault is invalid, or has no trigger and cannot be applied now.
     pub fn fault(&self, fault: &Fault) -> Result<u64, BadFault> {
+        fault.check_for(self.brokers)?;
         let (trigger, after, action) = fault.parse()?;
-        let is_now = trigger == Trigger::Now;
-        let number = self.state().faults.add(fault.clone(), trigger, after, action.clone());
-        if is_now {
-            self.apply_to_broker(&action);
+        if trigger == Trigger::Now {
+            match self.apply(&action, None) {
+                // A test can put a role where it needs it without asking where it is.
+                Ok(_) | Err(RoleError::AlreadyThere) => {}
+                Err(error) => {
+                    return Err(BadFault(format!(
+                        "cannot apply `{}`: {}",
+                        fault.act,
+                        error.reason()
+                    )));
+                }
+            }
         }
+        Ok(self.state().faults.add(fault.clone(), trigger, after, action))
+    }
+
+    /// Like [`Self::fault`], but also waits until a cluster has completed the change that a fault
+    /// without a trigger begins.
+    pub(crate) async fn completed_fault(&self, fault: &Fault) -> Result<u64, BadFault> {
+        if !fault.at.is_now() {
+            return self.fault(fault);
+        }
+        self.roles_current().await;
+        let number = self.fault(fault)?;
+        self.change_completed().await;
         Ok(number)
     }
 
@@ -150,33 +192,32 @@ impl FaultInjector {
     /// Resumes everything that a `hold` fault has blocked.
     pub fn resume(&self) {
         let mut state = self.state();
-        state.held = None;
-        state.releases += 1;
+        state.brokers.iter_mut().for_each(BrokerStatus::release);
         state.events.add(Event::Continued);
         drop(state);
         self.wake();
-        // Wake the node driver, which sleeps until the clock offset changes.
-        self.clock_offset.send_modify(|_| {});
+        self.wake_nodes();
     }
 
-    /// Crashes the broker as in a power loss, and restarts it after `down`.
+    /// Crashes all brokers as in a power loss, and restarts them after `down`.
     pub fn crash(&self, down: Duration) {
-        self.stop_broker(LifecycleState::Kill, AfterStop::Restart(down));
+        self.stop_brokers(None, LifecycleState::Kill, down);
     }
 
-    /// Shuts the broker down cleanly and starts it again.
+    /// Shuts all brokers down cleanly and starts them again.
     pub fn restart(&self) {
-        self.stop_broker(LifecycleState::Stop, AfterStop::Restart(Duration::ZERO));
+        self.stop_brokers(None, LifecycleState::Stop, Duration::ZERO);
     }
 
-    /// Shuts the broker down cleanly without restarting it.
+    /// Stops the brokers without restarting them. A single broker shuts down cleanly.
     pub fn stop(&self) {
-        self.stop_broker(LifecycleState::Stop, AfterStop::Exit);
+        // A cluster's data ends with it, so a handover would only take time.
+        self.end(if self.brokers == 1 { LifecycleState::Stop } else { LifecycleState::Kill });
     }
 
-    /// Kills the broker without restarting it.
+    /// Kills the brokers without restarting them.
     pub(crate) fn kill(&self) {
-        self.stop_broker(LifecycleState::Kill, AfterStop::Exit);
+        self.end(LifecycleState::Kill);
     }
 
     /// Returns the listeners after the first, once the broker has started.
@@ -213,7 +254,10 @@ impl FaultInjector {
     pub async fn advanced(&self, time: Duration) {
         self.advance(time);
         let ahead = self.clock_offset.borrow().ahead;
-        self.wait(ADVANCE_TIMEOUT, || self.state().caught_up >= ahead).await;
+        let is_behind = |broker: &BrokerStatus| {
+            broker.caught_up < ahead && (broker.is_ready() || self.brokers == 1)
+        };
+        self.wait(ADVANCE_TIMEOUT, || !self.state().brokers.iter().any(is_behind)).await;
     }
 
     /// Waits until the broker is ready or held, or the timeout expires. Returns whether it is
@@ -221,10 +265,10 @@ impl FaultInjector {
     pub async fn serves(&self, max_wait: Duration) -> bool {
         let is_settled = || {
             let state = self.state();
-            state.is_ready || state.held.is_some() || state.start_error.is_some()
+            state.is_serving() || state.held().is_some() || state.start_error().is_some()
         };
         self.wait(max_wait, is_settled).await;
-        self.state().is_ready
+        self.state().is_serving()
     }
 
     /// Returns the events starting at number `from`, and the number of the next event.
@@ -235,7 +279,7 @@ impl FaultInjector {
 
     /// Explains why the broker is not ready after a restart.
     pub(crate) fn not_ready_reason(&self) -> String {
-        let reason = self.state().start_error.clone();
+        let reason = self.state().start_error().map(str::to_owned);
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         format!("the broker did not become ready again{reason}")
     }
@@ -243,13 +287,13 @@ impl FaultInjector {
     /// Returns the point at which the broker is held, if any.
     #[must_use]
     pub fn held_at(&self) -> Option<&'static str> {
-        self.state().held
+        self.state().held()
     }
 
     /// Returns whether the broker is ready to serve requests.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.state().is_ready
+        self.state().is_serving()
     }
 
     /// Returns how far the broker's clocks have been advanced.
@@ -282,65 +326,13 @@ impl FaultInjector {
         self.changed.send_replace(());
     }
 
+    /// Wakes the node drivers, which sleep until the clock offset changes.
+    fn wake_nodes(&self) {
+        self.clock_offset.send_modify(|_| {});
+    }
+
     fn state(&self) -> MutexGuard<'_, InjectorState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Applies an action that affects the whole broker, and ignores any other action.
-    fn apply_to_broker(&self, action: &FaultAction) {
-        match action {
-            FaultAction::Crash(down) => self.crash(*down),
-            FaultAction::Advance(time) => self.advance(*time),
-            FaultAction::Jump(ms) => self.clock_offset.send_modify(|offset| {
-                offset.wall_ms = offset.wall_ms.saturating_add(*ms);
-            }),
-            FaultAction::Pause(client, time) => {
-                self.state().paused.insert(client.clone(), Instant::now() + *time);
-            }
-            FaultAction::ReleaseRequest(nth) => drop(self.state().held_requests.release(*nth)),
-            FaultAction::Hold
-            | FaultAction::HoldRequest
-            | FaultAction::Observer
-            | FaultAction::Drop
-            | FaultAction::Silence
-            | FaultAction::Delay(_)
-            | FaultAction::Reject(_)
-            | FaultAction::DiskIo
-            | FaultAction::DiskNoSpace => {}
-        }
-        self.wake();
-    }
-
-    fn stop_broker(&self, phase: LifecycleState, next: AfterStop) {
-        let mut state = self.state();
-        // A broker that is already down keeps its planned restart. One that is shutting down can
-        // still be killed.
-        if let Some(phase_sender) =
-            state.phase.clone().filter(|phase_sender| *phase_sender.borrow() < phase)
-        {
-            state.after_stop = next;
-            state.start_error = None;
-            state.is_ready = false;
-            if phase == LifecycleState::Kill {
-                state.events.add(Event::Crashed);
-            }
-            // Kill the broker before crashing the disk, so that it never sees the resulting I/O
-            // errors.
-            phase_sender.send_replace(phase);
-            if phase == LifecycleState::Kill {
-                self.disk.crash(PowerLoss::LosesUnsynced);
-            }
-        }
-        if next == AfterStop::Exit {
-            // Faults that have not fired must not delay the shutdown.
-            state.faults.remove(None);
-            state.is_stopped = true;
-            state.skips_delays = true;
-        }
-        state.held = None;
-        state.releases += 1;
-        drop(state);
-        self.wake();
     }
 }
 

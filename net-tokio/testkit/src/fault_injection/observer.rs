@@ -1,6 +1,7 @@
 //! Lets a rehearsal see the contents of messages and apply faults of its own.
 
 use verdict_core::error::ErrorCode;
+use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response};
 use verdict_server::hooks::{Disposition, HookFuture};
 
@@ -27,7 +28,13 @@ pub(crate) trait TrafficObserver: Send + Sync {
     fn prepare<'a>(&'a self, info: &'a RequestInfo) -> Option<HookFuture<'a, ()>>;
 
     /// Called when a request arrives, before any fault fires.
-    fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment;
+    fn on_request(
+        &self,
+        at_us: u64,
+        info: &RequestInfo,
+        partitions: &[TopicPartition],
+        request: &Request,
+    ) -> RequestTreatment;
 
     /// Called when a request has taken effect or has been rejected, before any fault fires.
     fn on_response(&self, at_us: u64, info: &RequestInfo, response: &Response);

@@ -7,15 +7,16 @@ use std::time::Duration;
 use verdict_core::error::ErrorCode;
 use verdict_core::io::FileOp;
 use verdict_core::marks::Mark;
+use verdict_core::types::TopicPartition;
 use verdict_core::wire::{APIS, code_name};
 use verdict_faults::{Fault as Kind, Spelled};
 
 use super::JUMP_MAX;
 use super::fault::{At, BadFault};
-use super::message_attributes::MessageAttributes;
-use super::message_attributes::MessageDirection;
+use super::message_attributes::{LEADER_APIS, MessageAttributes, MessageDirection};
+use super::roles::{BrokerName, RoleName, parse_partition};
 
-/// The downtime after a `crash` action that specifies none.
+/// The downtime after a crash or a shutdown that specifies none.
 const DEFAULT_DOWNTIME: Duration = Duration::from_millis(50);
 
 /// The wildcard that matches any API or file operation.
@@ -31,6 +32,7 @@ pub(super) enum Trigger {
         client: Option<String>,
         id: Option<String>,
         group: Option<String>,
+        partition: Option<TopicPartition>,
     },
     Mark(Mark),
     Disk {
@@ -54,7 +56,8 @@ impl Trigger {
                 "a fault can have only one of request, response, mark, disk and ready".to_owned(),
             ));
         }
-        let has_message_filter = at.client.is_some() || at.id.is_some() || at.group.is_some();
+        let filters = [&at.client, &at.id, &at.group, &at.partition];
+        let has_message_filter = filters.iter().any(|filter| filter.is_some());
         let message =
             [(&at.request, MessageDirection::Request), (&at.response, MessageDirection::Response)];
         if let Some((api, direction)) =
@@ -66,11 +69,13 @@ impl Trigger {
                 )));
             }
             let (client, id, group) = (at.client.clone(), at.id.clone(), at.group.clone());
-            return Ok(Self::Message { direction, api, client, id, group });
+            let partition =
+                at.partition.as_ref().map(|it| partition_filter(&api, it)).transpose()?;
+            return Ok(Self::Message { direction, api, client, id, group, partition });
         }
         if has_message_filter {
             return Err(BadFault(
-                "client, id and group require a request or response trigger".to_owned(),
+                "client, id, group and partition require a request or response trigger".to_owned(),
             ));
         }
         if let Some(op) = &at.disk {
@@ -96,7 +101,9 @@ impl Trigger {
         other: MessageDirection,
         message: &MessageAttributes,
     ) -> bool {
-        let Self::Message { direction, api, client, id, group } = self else { return false };
+        let Self::Message { direction, api, client, id, group, partition } = self else {
+            return false;
+        };
         let is = |expected: &Option<String>, found: Option<&str>| {
             expected.as_deref().is_none_or(|expected| found == Some(expected))
         };
@@ -105,6 +112,7 @@ impl Trigger {
             && is(client, Some(&message.client))
             && is(id, message.id.as_deref())
             && is(group, message.group.as_deref())
+            && partition.as_ref().is_none_or(|it| message.partitions.contains(it))
     }
 
     pub(super) fn matches_file_op(&self, name: &str, file_path: &str) -> bool {
@@ -125,6 +133,15 @@ impl fmt::Display for Trigger {
     }
 }
 
+fn partition_filter(api: &str, text: &str) -> Result<TopicPartition, BadFault> {
+    if api != ANY && !LEADER_APIS.contains(&api) {
+        let apis = LEADER_APIS.join(", ");
+        return Err(BadFault(format!("{api} lists no partition for its leader; these do: {apis}")));
+    }
+    let invalid = || format!("invalid partition `{text}`; expected a name such as `orders-0`");
+    parse_partition(text).ok_or_else(|| BadFault(invalid()))
+}
+
 pub(super) fn parse_mark(name: &str) -> Result<Mark, BadFault> {
     let unknown = || {
         BadFault(format!("unknown mark `{name}`; expected a name such as `txn.prepare.persisted`"))
@@ -134,7 +151,7 @@ pub(super) fn parse_mark(name: &str) -> Result<Mark, BadFault> {
 
 /// The effect of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum FaultAction {
+pub(crate) enum FaultAction {
     /// Drops the message and closes its connection.
     Drop,
     /// Drops the message and leaves the connection open without ever responding.
@@ -147,7 +164,12 @@ pub(super) enum FaultAction {
     HoldRequest,
     /// Delivers the request that was held as the nth.
     ReleaseRequest(NonZeroUsize),
-    Crash(Duration),
+    /// Crashes a broker for this time. The default is the broker of the trigger, or all if there is none.
+    Crash(Option<BrokerName>, Duration),
+    /// Like a crash, but the broker shuts down cleanly.
+    Shutdown(Option<BrokerName>, Duration),
+    /// Moves a role to a broker, or to the next one.
+    Move(RoleName, Option<BrokerName>),
     Pause(String, Duration),
     DiskIo,
     DiskNoSpace,
@@ -170,23 +192,17 @@ impl FaultAction {
             Self::ReleaseRequest(_) => matches!(trigger, Trigger::Now | Trigger::Message { .. }),
             Self::Hold => !matches!(trigger, Trigger::Now | Trigger::Ready),
             Self::DiskIo | Self::DiskNoSpace => matches!(trigger, Trigger::Disk { .. }),
-            Self::Crash(_) | Self::Pause(..) | Self::Advance(_) | Self::Jump(_) => true,
+            Self::Crash(..)
+            | Self::Shutdown(..)
+            | Self::Move(..)
+            | Self::Pause(..)
+            | Self::Advance(_)
+            | Self::Jump(_) => true,
         }
     }
 
     pub(super) fn parse(Spelled { fault, arguments }: Spelled<'_>) -> Result<Self, BadFault> {
-        let unknown = || {
-            let form = match fault {
-                Kind::CrashBroker => " [MS]",
-                Kind::PauseClient => " CLIENT MS",
-                Kind::ReleaseRequest => " [N]",
-                Kind::DelayRequest | Kind::DelayResponse | Kind::AdvanceClock | Kind::JumpClock => {
-                    " MS"
-                }
-                _ => "",
-            };
-            BadFault(format!("invalid arguments `{arguments}`; expected `{}{form}`", fault.name()))
-        };
+        let unknown = || invalid_arguments(fault, arguments);
         let ms = |word: &str| {
             let time = word.parse().map(Duration::from_millis).map_err(|_| unknown())?;
             if time > JUMP_MAX {
@@ -206,8 +222,25 @@ impl FaultAction {
             }
             (Kind::DiskError, "") => Self::DiskIo,
             (Kind::DiskFull, "") => Self::DiskNoSpace,
-            (Kind::CrashBroker, "") => Self::Crash(DEFAULT_DOWNTIME),
-            (Kind::CrashBroker, down) => Self::Crash(ms(down)?),
+            (Kind::CrashBroker | Kind::Shutdown, text) => {
+                let (broker, down) = split_downtime(text);
+                let down = down.map_or(Ok(DEFAULT_DOWNTIME), ms)?;
+                let broker = (!broker.is_empty()).then(|| BrokerName::parse(broker));
+                let broker = broker.map(|name| name.ok_or_else(unknown)).transpose()?;
+                if fault == Kind::Shutdown {
+                    Self::Shutdown(broker, down)
+                } else {
+                    Self::Crash(broker, down)
+                }
+            }
+            (Kind::MoveLeader, text) => {
+                let (partition, to) = BrokerName::split_off(text);
+                Self::Move(RoleName::partition(partition).ok_or_else(unknown)?, to)
+            }
+            (Kind::MoveCoordinator, text) => {
+                let (name, to) = BrokerName::split_off(text);
+                Self::Move(RoleName::coordinator(name).ok_or_else(unknown)?, to)
+            }
             (Kind::DelayRequest | Kind::DelayResponse, delay) => Self::Delay(ms(delay)?),
             (Kind::AdvanceClock, time) => Self::Advance(ms(time)?),
             (Kind::JumpClock, time) => {
@@ -223,6 +256,27 @@ impl FaultAction {
             _ => return Err(unknown()),
         })
     }
+}
+
+/// Splits a trailing number off the arguments.
+fn split_downtime(text: &str) -> (&str, Option<&str>) {
+    let (broker, last) = text.rsplit_once(' ').unwrap_or(("", text));
+    if last.parse::<u64>().is_ok() { (broker, Some(last)) } else { (text, None) }
+}
+
+fn invalid_arguments(fault: Kind, arguments: &str) -> BadFault {
+    let form = match fault {
+        Kind::CrashBroker | Kind::Shutdown => " [BROKER] [MS]",
+        Kind::MoveLeader => " PARTITION [BROKER]",
+        Kind::MoveCoordinator => " NAME [BROKER]",
+        Kind::PauseClient => " CLIENT MS",
+        Kind::ReleaseRequest => " [N]",
+        Kind::DelayRequest | Kind::DelayResponse | Kind::AdvanceClock | Kind::JumpClock => " MS",
+        _ => "",
+    };
+    let brokers = ", where a broker is `bN`, `leader(TOPIC-N)` or `coordinator(NAME)`";
+    let brokers = if form.contains("BROKER") { brokers } else { "" };
+    BadFault(format!("invalid arguments `{arguments}`; expected `{}{form}`{brokers}", fault.name()))
 }
 
 /// An upper bound on Kafka's error codes.

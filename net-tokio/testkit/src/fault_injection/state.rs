@@ -1,21 +1,19 @@
-//! The state of the fault injector: its faults and the status of the broker.
+//! The state of the fault injector: its faults and the status of the brokers.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde::{Serialize, Serializer};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use verdict_core::marks::Mark;
 use verdict_core::types::{Offset, TopicPartition};
-use verdict_server::lifecycle::LifecycleState;
 
-use super::AfterStop;
+use super::broker_status::{BrokerStage, BrokerStatus};
 use super::events::EventLog;
 use super::fault::Fault;
 use super::held_requests::HeldRequests;
 use super::history::TrafficRecorder;
 use super::parse::{FaultAction, Trigger};
+use super::placement::Placement;
 
 pub(super) struct InjectorState {
     pub(super) faults: FaultRegistry,
@@ -23,15 +21,11 @@ pub(super) struct InjectorState {
     pub(super) recorder: TrafficRecorder,
     /// The paused clients, each with the time until which its messages are held.
     pub(super) paused: BTreeMap<String, Instant>,
-    /// The point at which the broker is held.
-    pub(super) held: Option<&'static str>,
     pub(super) held_requests: HeldRequests,
-    /// The number of times that held work has been resumed.
-    pub(super) releases: u64,
-    /// The channel that stops or kills the running broker, or `None` while the broker is down.
-    pub(super) phase: Option<watch::Sender<LifecycleState>>,
-    pub(super) after_stop: AfterStop,
-    /// Whether the broker must not be restarted.
+    pub(super) brokers: Vec<BrokerStatus>,
+    /// The roles, if there are several brokers.
+    pub(super) placement: Option<Placement>,
+    /// Whether the brokers must not be restarted.
     pub(super) is_stopped: bool,
     /// Whether delays and pauses end immediately.
     pub(super) skips_delays: bool,
@@ -39,47 +33,56 @@ pub(super) struct InjectorState {
     pub(super) has_failed_disk: bool,
     /// The number of open client connections.
     pub(super) connections: usize,
-    pub(super) is_ready: bool,
-    /// The reason why the last start failed, until the next restart is requested.
-    pub(super) start_error: Option<String>,
     /// The last stable offset and log end offset of each partition.
     pub(super) offsets: BTreeMap<TopicPartition, (Offset, Offset)>,
-    /// The clock offset up to which the broker has handled all expired timers.
-    pub(super) caught_up: Duration,
     /// The number of transactions, and (next field) of group members, that have timed out.
     pub(super) expired_transactions: u64,
     pub(super) expired_members: u64,
     /// The time at which the last `delay` fault ends.
     pub(super) delayed_until: Option<Instant>,
-    /// The addresses of the listeners after the first that were configured with port 0.
+    /// The addresses of the listeners after the first.
     pub(super) further_addresses: Vec<std::net::SocketAddr>,
 }
 
 impl InjectorState {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(brokers: usize) -> Self {
         Self {
             faults: FaultRegistry::default(),
-            events: EventLog::new(),
+            events: EventLog::new(brokers > 1),
             recorder: TrafficRecorder::default(),
             paused: BTreeMap::new(),
-            held: None,
             held_requests: HeldRequests::default(),
-            releases: 0,
-            phase: None,
-            after_stop: AfterStop::Exit,
+            brokers: (0..brokers).map(|_| BrokerStatus::new()).collect(),
+            placement: (brokers > 1).then(Placement::new),
             is_stopped: false,
             skips_delays: false,
             has_failed_disk: false,
             connections: 0,
-            is_ready: false,
-            start_error: None,
             offsets: BTreeMap::new(),
-            caught_up: Duration::ZERO,
             expired_transactions: 0,
             expired_members: 0,
             delayed_until: None,
             further_addresses: Vec::new(),
         }
+    }
+
+    /// Returns whether every partition and coordinator has a broker that is ready.
+    pub(super) fn is_serving(&self) -> bool {
+        self.brokers.iter().any(BrokerStatus::is_ready)
+            && self.placement.as_ref().is_none_or(Placement::is_settled)
+    }
+
+    /// Returns the point at which a broker is held.
+    pub(super) fn held(&self) -> Option<&'static str> {
+        self.brokers.iter().find_map(|broker| broker.held)
+    }
+
+    /// Returns the reason why the last start failed, until the next restart is requested.
+    pub(super) fn start_error(&self) -> Option<&str> {
+        self.brokers.iter().find_map(|broker| match &broker.stage {
+            BrokerStage::Failed(reason) => Some(reason.as_str()),
+            _ => None,
+        })
     }
 }
 
@@ -94,6 +97,9 @@ pub struct FaultStatus {
     /// Whether the fault has fired.
     #[serde(flatten, serialize_with = "serialize_fired")]
     pub struck: bool,
+    /// The reason why the fault could not be applied when its trigger occurred.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<&'static str>,
 }
 
 /// Writes the flag under its current name and under the name that the kits of 0.4.0 read.
@@ -142,7 +148,8 @@ impl FaultRegistry {
     ) -> u64 {
         self.last += 1;
         let needs_separate_syncs = depends_on_syncs(&spec, &trigger, after);
-        let status = FaultStatus { fault: self.last, asked: spec, struck: trigger == Trigger::Now };
+        let struck = trigger == Trigger::Now;
+        let status = FaultStatus { fault: self.last, asked: spec, struck, reason: None };
         self.by_number.insert(
             self.last,
             RegisteredFault {
@@ -164,7 +171,9 @@ impl FaultRegistry {
 
     pub(super) fn lack_of_effect(&self, number: u64) -> Option<&'static str> {
         match self.by_number.get(&number) {
-            Some(entry) if entry.status.struck => entry.lack_of_effect,
+            Some(entry) if entry.status.struck || entry.lack_of_effect.is_some() => {
+                entry.lack_of_effect
+            }
             Some(_) => Some("its trigger did not occur"),
             None => Some("the program removed it"),
         }
@@ -176,8 +185,17 @@ impl FaultRegistry {
         }
     }
 
+    /// Records that a fault could not be applied at its trigger. It counts as never fired, so that a test
+    /// does not pass without it.
+    pub(super) fn set_inapplicable(&mut self, number: u64, reason: &'static str) {
+        if let Some(entry) = self.by_number.get_mut(&number) {
+            (entry.status.struck, entry.lack_of_effect) = (false, Some(reason));
+            entry.status.reason = Some(reason);
+        }
+    }
+
     pub(super) fn remove_pending(&mut self) {
-        self.by_number.retain(|_, entry| entry.status.struck);
+        self.by_number.retain(|_, entry| entry.status.struck || entry.lack_of_effect.is_some());
     }
 
     pub(super) fn remove(&mut self, number: Option<u64>) -> bool {

@@ -5,7 +5,7 @@ use verdict_faults::{Fault as Kind, NameError, Tool};
 use crate::fault_injection::{BadFault, Fault};
 
 /// The kinds of faults that a rehearsal tries, by their former names. The current ones are valid too.
-pub const FAULT_KINDS: [&str; 13] = [
+pub const FAULT_KINDS: [&str; 16] = [
     "kill",
     "restart",
     "zombie",
@@ -19,6 +19,9 @@ pub const FAULT_KINDS: [&str; 13] = [
     "reject",
     "crash",
     "advance",
+    "move-leader",
+    "move-coordinator",
+    "shutdown",
 ];
 
 /// The action of [`ServiceAction::LateKill`].

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::exits::exits;
 use super::outcome::{BrokerSnapshot, RunResult};
 use super::plan::RehearsalPlan;
 use crate::topics::{GroupOffsets, first_unconsumed};
@@ -28,6 +29,8 @@ pub(super) struct Baseline {
     pub(super) longest_pause: Duration,
     /// The topics for which the program's groups needed a committed offset.
     pub(super) preset_topics: Vec<String>,
+    /// The number of processes that failed.
+    pub(super) exits: usize,
 }
 
 impl Baseline {
@@ -67,6 +70,7 @@ impl Baseline {
             hang_timeout: plan
                 .hang_timeout
                 .unwrap_or(HANG_TIMEOUT_BASE + result.duration * HANG_TIMEOUT_FACTOR),
+            exits: exits(process_events).len(),
             groups,
             consumed,
             is_consumer: traffic.has_fetched(),

@@ -70,8 +70,10 @@ impl RunBroker {
         // The channel holds at most one message for each fault of the schedule.
         let (fire, fired) = mpsc::unbounded_channel();
         let tap = Arc::new(TrafficTap::new(fire.clone()));
+        tap.traffic().is_cluster = plan.brokers() > 1;
         tap.traffic().withheld_retries_time = plan.client_timeout();
-        let injector = Arc::new(FaultInjector::with_observer(Arc::<TrafficTap>::clone(&tap)));
+        let injector =
+            Arc::new(FaultInjector::with_observer(plan.brokers(), Arc::<TrafficTap>::clone(&tap)));
         let log = ProcessLog::new(Arc::clone(&injector), plan.redactor());
         let broker_error = |error: std::io::Error| RunError::Broker(error.to_string());
         let dependencies = Dependencies::new(plan.dependencies(), Arc::clone(&injector), fire)

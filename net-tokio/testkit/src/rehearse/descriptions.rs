@@ -5,7 +5,7 @@ use verdict_faults::{Fault as Kind, Spelled, Tool};
 use super::action::{ServiceAction, dependency_of};
 use super::outcome::RunOutcome;
 use crate::exactly_once_check::summarize;
-use crate::fault_injection::Fault;
+use crate::fault_injection::{Fault, FaultAction};
 
 /// Describes the outcome of a run.
 pub(super) fn describe_outcome(outcome: &RunOutcome) -> String {
@@ -33,7 +33,8 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
     };
     let seconds = argument.parse::<f64>().unwrap_or(0.0) / 1_000.0;
     let api = at.request.as_ref().or(at.response.as_ref());
-    let owner = at.id.as_ref().or(at.group.as_ref()).or(at.client.as_ref());
+    let owner =
+        at.partition.as_ref().or(at.id.as_ref()).or(at.group.as_ref()).or(at.client.as_ref());
     let owner_suffix = owner.map_or(String::new(), |owner| format!(" ({owner})"));
     let message =
         api.map_or_else(|| "a message".to_owned(), |api| format!("{api} #{nth}{owner_suffix}"));
@@ -48,6 +49,9 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
         _ if at.ready => "when the broker became ready".to_owned(),
         _ => "at the start".to_owned(),
     };
+    if let Some(text) = describe_cluster_change(fault, &when) {
+        return text;
+    }
     match kind {
         Kind::LoseRequest | Kind::LoseResponse => format!("{response_prefix}{message} was lost"),
         Kind::HangRequest | Kind::HangResponse => {
@@ -70,21 +74,35 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
         Kind::Outage => format!("from {message} on, writes failed until the producer gave up"),
         Kind::AbortedInput => "the input had an aborted transaction".to_owned(),
         Kind::OpenInput => "the input had an open transaction, which was later aborted".to_owned(),
-        Kind::CrashBroker if seconds >= 1.0 => {
-            format!("the broker crashed {when} and was down for {seconds} s")
-        }
         Kind::DelayRequest | Kind::DelayResponse => {
             format!("{response_prefix}{message} was delayed by {seconds} s")
         }
         Kind::Reject if is_after => format!("{message} took effect but returned {argument}"),
         Kind::Reject => format!("{message} was rejected with {argument}"),
-        Kind::CrashBroker => format!("the broker crashed {when}"),
         Kind::AdvanceClock => format!("the broker's clock advanced by {seconds} s {when}"),
         Kind::JumpClock => format!("the broker's wall clock jumped by {seconds} s {when}"),
         Kind::PauseClient => format!("a client was paused {when}"),
         Kind::Block => format!("the broker was held {when}"),
         _ => format!("the disk failed ({act}) {when}"),
     }
+}
+
+/// Describes a move, a crash or a shutdown.
+fn describe_cluster_change(fault: &Fault, when: &str) -> Option<String> {
+    let (broker, verb, downtime) = match fault.action()? {
+        FaultAction::Move(role, to) => {
+            let to = to.map_or("the next broker".to_owned(), |to| to.to_string());
+            return Some(format!("{role} moved to {to} {when}"));
+        }
+        FaultAction::Crash(broker, downtime) => (broker, "crashed", downtime),
+        FaultAction::Shutdown(broker, downtime) => (broker, "shut down", downtime),
+        _ => return None,
+    };
+    let broker = broker.map_or("the broker".to_owned(), |broker| broker.to_string());
+    Some(match downtime.as_secs_f64() {
+        seconds @ 1.0.. => format!("{broker} {verb} {when} and was down for {seconds} s"),
+        _ => format!("{broker} {verb} {when}"),
+    })
 }
 
 #[cfg(test)]

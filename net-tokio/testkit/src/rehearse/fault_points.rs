@@ -137,15 +137,9 @@ impl<'a> RequestOwner<'a> {
         }
     }
 
-    /// Returns whether the name looks randomly generated, and would therefore differ in the next
-    /// run.
     fn is_random(self) -> bool {
         let (Self::Id(name) | Self::Group(name) | Self::Client(name)) = self;
-        name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
-            word.len() >= RANDOM_DIGITS
-                && word.chars().all(|letter| letter.is_ascii_hexdigit())
-                && word.chars().any(|letter| letter.is_ascii_digit())
-        })
+        is_random_name(name)
     }
 
     fn restrict(self, mut fault: Fault) -> Fault {
@@ -158,6 +152,15 @@ impl<'a> RequestOwner<'a> {
     }
 }
 
+/// Returns whether a name looks randomly generated, and would therefore differ in the next run.
+pub(super) fn is_random_name(name: &str) -> bool {
+    name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
+        word.len() >= RANDOM_DIGITS
+            && word.chars().all(|letter| letter.is_ascii_hexdigit())
+            && word.chars().any(|letter| letter.is_ascii_digit())
+    })
+}
+
 /// The length at which a run of hexadecimal digits counts as random. The first group of a UUID has
 /// this length.
 const RANDOM_DIGITS: usize = 8;
@@ -165,12 +168,13 @@ const RANDOM_DIGITS: usize = 8;
 /// The rehearsal's choice among the fault points.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PointSelection<'a> {
-    is_service: bool,
-    has_input: bool,
-    tries_all: bool,
-    skipped_kinds: &'a [String],
+    pub(super) is_service: bool,
+    pub(super) has_input: bool,
+    pub(super) brokers: usize,
+    pub(super) tries_all: bool,
+    pub(super) skipped_kinds: &'a [String],
     /// The class of each write's transaction.
-    transactions: &'a [Option<TransactionClass>],
+    pub(super) transactions: &'a [Option<TransactionClass>],
 }
 
 impl<'a> PointSelection<'a> {
@@ -181,6 +185,7 @@ impl<'a> PointSelection<'a> {
         Self {
             is_service: plan.service.is_some(),
             has_input: !plan.inputs.is_empty(),
+            brokers: plan.brokers(),
             tries_all: plan.tries_all_points,
             skipped_kinds: &plan.skipped_kinds,
             transactions,
@@ -281,16 +286,6 @@ pub(super) fn points(
         points.insert(index + index.min(quick), fault);
     }
     [points, real_kills, slow_at_dependencies, slow].concat()
-}
-
-/// Returns the number of further fault points that `--all-points` adds.
-pub(super) fn omitted_points(
-    events: &[TimedEvent],
-    traffic: &Traffic,
-    selection: PointSelection<'_>,
-) -> usize {
-    let all = points(events, traffic, PointSelection { tries_all: true, ..selection });
-    all.len() - points(events, traffic, selection).len()
 }
 
 /// Returns the faults at the exchanges with dependencies. The last exchanges are tried first,
@@ -407,7 +402,7 @@ fn occurrences(
 
 /// Returns `1..=count` in bisection order: the first, the last, then the values between them at
 /// ever finer intervals.
-fn bisection_order(count: u64) -> Vec<u64> {
+pub(super) fn bisection_order(count: u64) -> Vec<u64> {
     let mut order = Vec::new();
     let mut seen = BTreeSet::new();
     let mut parts = 1;
@@ -437,7 +432,7 @@ mod tests {
             id: None,
             group: None,
         };
-        TimedEvent { at_us: 0, event: Event::Request(info) }
+        TimedEvent { at_us: 0, broker: None, event: Event::Request(info) }
     }
 
     fn points(events: &[TimedEvent]) -> Vec<Fault> {
@@ -491,18 +486,6 @@ mod tests {
                 "{nth}"
             );
         }
-    }
-
-    #[test]
-    fn repeated_requests_are_counted_as_omitted_points() {
-        let omitted = |count| {
-            omitted_points(
-                &vec![request("Fetch", "a"); count],
-                &Traffic::default(),
-                PointSelection::default(),
-            )
-        };
-        assert_eq!((omitted(1), omitted(500)), (0, 2 * 499));
     }
 
     #[test]

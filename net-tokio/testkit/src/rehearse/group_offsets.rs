@@ -16,12 +16,12 @@ use kacrab_protocol::generated::{
     DescribeConfigsRequestData, DescribeShareGroupOffsetsRequestData,
     IncrementalAlterConfigsRequestData,
 };
-use verdict_client::{Client, ClientError, check, unexpected};
+use verdict_client::routing::Target;
+use verdict_client::{ClientError, check, unexpected};
 use verdict_core::types::{Offset, TopicPartition};
 use verdict_core::wire::{Request, Response, code_of};
 
-use crate::topics::INJECTOR_CLIENT_ID;
-use crate::topics::TopicReader;
+use crate::topics::{KitClient, TopicReader};
 
 /// The `ConfigResource.Type` of a group, and the `ConfigSource` of its overrides.
 const GROUP: i8 = 32;
@@ -51,21 +51,22 @@ pub(super) async fn commit_start(
             OffsetCommitRequestTopic::default().with_name(name.into()).with_partitions(partitions),
         );
     }
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
-    check(code_of(&client.call(8, &Request::OffsetCommit(data)).await?))
+    let mut client = KitClient::connect(broker).await?;
+    let coordinator = Target::GroupCoordinator(group.to_owned());
+    check(code_of(&client.call(&coordinator, 8, &Request::OffsetCommit(data)).await?))
 }
 
 /// Lets a share group start at the earliest offset, unless its configuration says where it starts. By
 /// default it would skip the input, which is loaded before the program runs.
 pub(super) async fn start_at_earliest(broker: SocketAddr, group: &str) -> Result<(), ClientError> {
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
+    let mut client = KitClient::connect(broker).await?;
     let group = KafkaString::from(group.to_owned());
     let resource = DescribeConfigsResource::default()
         .with_resource_type(GROUP)
         .with_resource_name(group.clone())
         .with_configuration_keys(Some(vec![OFFSET_RESET]));
     let data = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    let response = client.call(4, &Request::DescribeConfigs(data)).await?;
+    let response = client.call(&Target::Bootstrap, 4, &Request::DescribeConfigs(data)).await?;
     let Response::DescribeConfigs(data) = response else { return Err(unexpected(&response)) };
     let mut configs = data.results.iter().flat_map(|it| &it.configs);
     if configs.any(|it| it.config_source == GROUP_CONFIG_SOURCE) {
@@ -79,7 +80,9 @@ pub(super) async fn start_at_earliest(broker: SocketAddr, group: &str) -> Result
         .with_resource_name(group)
         .with_configs(vec![config]);
     let data = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    check(code_of(&client.call(1, &Request::IncrementalAlterConfigs(data)).await?))
+    check(code_of(
+        &client.call(&Target::Bootstrap, 1, &Request::IncrementalAlterConfigs(data)).await?,
+    ))
 }
 
 /// Returns the start offsets of a group, which take the place of committed offsets.
@@ -87,12 +90,13 @@ pub(super) async fn start_offsets(
     broker: SocketAddr,
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
+    let mut client = KitClient::connect(broker).await?;
+    let coordinator = Target::GroupCoordinator(group.to_owned());
     let group = DescribeShareGroupOffsetsRequestGroup::default()
         .with_group_id(KafkaString::from(group.to_owned()))
         .with_topics(None);
     let data = DescribeShareGroupOffsetsRequestData::default().with_groups(vec![group]);
-    let response = client.call(0, &Request::DescribeShareGroupOffsets(data)).await?;
+    let response = client.call(&coordinator, 0, &Request::DescribeShareGroupOffsets(data)).await?;
     let Response::DescribeShareGroupOffsets(data) = response else {
         return Err(unexpected(&response));
     };

@@ -14,6 +14,9 @@ use crate::topics::TestRecord;
 #[doc(hidden)]
 pub const CLIENT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
 
+const BROKERS: &str = "brokers";
+const BROKERS_FOR_MOVES: i64 = 3;
+
 /// The program to rehearse and the configuration of each run.
 #[derive(Clone, Debug)]
 pub struct RehearsalPlan {
@@ -51,8 +54,8 @@ pub struct RehearsalPlan {
     /// The number of times that a failed command is restarted. A service is always restarted.
     pub restarts: u32,
     /// The options that this plan was made from, which are saved with a violation. The
-    /// companions and dependencies are read from its lists `companion` and `dependency`, and without
-    /// service mode the longest wait for a timeout from `client-timeout`.
+    /// companions and dependencies are read from its lists `companion` and `dependency`, the number of
+    /// brokers from `brokers`, and without service mode the longest wait for a timeout from `client-timeout`.
     pub options: toml::Table,
 }
 
@@ -138,6 +141,23 @@ impl RehearsalPlan {
             Some(_) => self.check.from.clone(),
             None => self.inputs.keys().cloned().collect(),
         }
+    }
+
+    /// Returns the number of brokers in each run.
+    pub(super) fn brokers(&self) -> usize {
+        let count = self.options.get(BROKERS).and_then(toml::Value::as_integer);
+        count.and_then(|count| usize::try_from(count).ok()).unwrap_or(1)
+    }
+
+    /// Returns the plan for the moves that a default pass of a service adds to its runs on one broker.
+    pub(super) fn for_moves(&self) -> Option<Self> {
+        // A service with a fixed address, such as one in a container, may reach no other port.
+        if self.service.is_none() || self.options.contains_key(BROKERS) || self.has_fixed_port() {
+            return None;
+        }
+        let mut plan = self.clone();
+        plan.options.insert(BROKERS.to_owned(), BROKERS_FOR_MOVES.into());
+        Some(plan)
     }
 
     /// Returns whether the broker of every run listens on the same port.

@@ -63,6 +63,8 @@ pub(super) enum ProcessEventKind {
     Exited(ExitStatus),
     /// The process was killed, for this reason.
     Killed(&'static str),
+    /// It was asked to exit, because the run is over.
+    Terminated,
     Paused,
     Resumed,
 }
@@ -74,6 +76,7 @@ impl std::fmt::Display for ProcessEventKind {
             Self::Line(line) => write!(f, "prints: {line}"),
             Self::Exited(status) => write!(f, "exits with {status}"),
             Self::Killed(reason) => write!(f, "is killed ({reason})"),
+            Self::Terminated => f.write_str("gets SIGTERM"),
             Self::Paused => f.write_str("is paused"),
             Self::Resumed => f.write_str("resumes"),
         }
@@ -242,6 +245,7 @@ impl Process {
     }
 
     pub(super) fn request_exit(&self) {
+        self.log.add(self.role, ProcessEventKind::Terminated);
         self.signal(Signal::TERM);
     }
 

@@ -48,7 +48,7 @@ impl Redactor {
 
     pub(super) fn faults(&self, faults: &[Fault]) -> Vec<Fault> {
         let mut faults = faults.to_vec();
-        faults.iter_mut().flat_map(names_of).for_each(|name| *name = self.text(name));
+        faults.iter_mut().for_each(|fault| map_names(fault, |name| self.text(name)));
         faults
     }
 
@@ -88,9 +88,20 @@ fn match_length(text: &[u8], bytes: &[u8], at: usize) -> Option<usize> {
     (is_word || length >= SUBSTRING_BYTES_MIN).then_some(length)
 }
 
-/// Returns the names in a fault that the program has chosen.
-pub(super) fn names_of(fault: &mut Fault) -> impl Iterator<Item = &mut String> {
-    [&mut fault.at.client, &mut fault.at.id, &mut fault.at.group].into_iter().flatten()
+/// Replaces the names in a fault that the program has chosen.
+pub(super) fn map_names(fault: &mut Fault, map: impl Fn(&str) -> String) {
+    let mut end = fault.act.len();
+    for name in fault.role_subjects().iter().rev() {
+        if let Some(start) = fault.act[..end].rfind(name) {
+            fault.act.replace_range(start..start + name.len(), &map(name));
+            end = start;
+        }
+    }
+    let at = &mut fault.at;
+    for name in [&mut at.client, &mut at.id, &mut at.group, &mut at.partition].into_iter().flatten()
+    {
+        *name = map(name);
+    }
 }
 
 /// Returns each text in which a value can appear, with its reference.
@@ -160,6 +171,16 @@ mod tests {
         ] {
             assert_eq!(redacted(value, text), expected);
         }
+    }
+
+    #[test]
+    fn only_the_names_in_a_move_are_replaced() {
+        let redactor = Redactor::new(&[("A".to_owned(), "leader".to_owned())], |_| false);
+        let fault = |name| {
+            let act = format!("move-leader {name}-0 leader({name}-1)");
+            [Fault::at_request("Produce", &act).of_partition(&format!("{name}-0"))]
+        };
+        assert_eq!(redactor.faults(&fault("leader")), fault("{env.A}"));
     }
 
     #[test]

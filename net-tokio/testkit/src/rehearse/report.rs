@@ -8,9 +8,13 @@ use serde_json::{Value, json};
 use super::action::ServiceAction;
 use super::action::{kind_of, with_report_names};
 use super::descriptions::describe_faults;
+use super::diagnosis::{Cause, Diagnosis};
 use super::error::RunError;
+use super::exits::Exit;
+use super::move_points::CLUSTER_KINDS;
 use super::outcome::RunOutcome;
 use super::outcome::RunResult;
+use super::placement::RoleHistory;
 use super::plan::RehearsalPlan;
 use super::process::{ProcessEventKind, ProcessLog, ProcessRole, last_lines, repeated_exits};
 use super::violation::Violation;
@@ -18,6 +22,8 @@ use crate::fault_injection::Fault;
 
 /// The number of lines that are shown of the output of a process.
 const SHOWN_LINES: usize = 8;
+/// The number of exits that are shown of one run.
+const SHOWN_EXITS: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RunStatus {
@@ -33,6 +39,42 @@ pub(super) struct RunRecord {
     pub(super) faults: Vec<Fault>,
     pub(super) status: RunStatus,
     pub(super) duration: Duration,
+    pub(super) brokers: usize,
+    /// The processes that its faults have made fail, if the program then recovered.
+    pub(super) exits: Vec<Exit>,
+    /// The explanation of those exits.
+    pub(super) diagnosis: Diagnosis,
+}
+
+impl RunRecord {
+    /// Returns a line for each exit, and those of the diagnosis.
+    pub(super) fn describe_exits(&self) -> Vec<String> {
+        let mut lines: Vec<String> =
+            self.exits.iter().take(SHOWN_EXITS).map(Exit::to_string).collect();
+        lines.extend(self.diagnosis.evidence.iter().map(|fact| format!("evidence: {fact}")));
+        lines.extend(
+            self.diagnosis.cause.map(|it| format!("likely cause: {}", it.id_and_advice().1)),
+        );
+        lines
+    }
+
+    fn json(&self, number: u64) -> Value {
+        let (status, reason, violation) = match &self.status {
+            RunStatus::Passed => ("passed", None, None),
+            RunStatus::Skipped(reason) => ("skipped", Some(reason), None),
+            RunStatus::Failed(index) => ("failed", None, Some(index)),
+        };
+        let exits = self.exits.iter().map(|Exit { process, status, error }| {
+            json!({ "process": process, "status": status, "error": error })
+        });
+        let (cause, advice) = self.diagnosis.cause.map(Cause::id_and_advice).unzip();
+        json!({
+            "number": number, "description": describe_faults(&self.faults), "status": status,
+            "faults": with_report_names(&self.faults), "brokers": self.brokers,
+            "reason": reason, "violation": violation, "seconds": self.duration.as_secs_f64(),
+            "exits": exits.collect::<Vec<_>>(), "cause": cause, "advice": advice,
+        })
+    }
 }
 
 /// The result of a rehearsal.
@@ -47,6 +89,10 @@ pub struct RehearsalReport {
     pub(super) omitted: usize,
     /// The names of the kinds of faults for which the run without faults has no point.
     pub(super) kinds_without_points: Vec<&'static str>,
+    /// The reason why no run has several brokers, if none has.
+    pub(super) lack_of_cluster: Option<String>,
+    /// The roles in the cluster's run without faults.
+    pub(super) roles: RoleHistory,
     /// Whether the search was interrupted.
     pub(super) is_stopped: bool,
     /// The events of the run without faults, if it has not finished.
@@ -99,15 +145,36 @@ impl RehearsalReport {
             }
             text += &format!("\n{}\n", violation.details());
         }
-        text + &self.summary()
+        text + &self.exits_text() + &self.summary()
+    }
+
+    /// Lists each fault that has ended a process of a program that then recovered.
+    fn exits_text(&self) -> String {
+        let mut text = String::new();
+        for run in self.runs.iter().filter(|run| !run.exits.is_empty()) {
+            text += &format!("  {}\n", describe_faults(&run.faults));
+            run.describe_exits().iter().for_each(|line| text += &format!("    {line}\n"));
+        }
+        if text.is_empty() {
+            text
+        } else {
+            format!("the program exited after these faults, and recovered:\n{text}\n")
+        }
     }
 
     /// Returns the lines that name the kinds of faults about which a pass says nothing.
     fn untested_kinds(&self) -> String {
         let mut text = String::new();
-        if !self.kinds_without_points.is_empty() {
-            let names = self.kinds_without_points.join(", ");
-            text += &format!("  not tested, because they had no fault point: {names}\n");
+        let needs_cluster = |name: &&str| {
+            self.lack_of_cluster.is_some() && CLUSTER_KINDS.iter().any(|kind| kind.name() == *name)
+        };
+        let (moves, others): (Vec<&str>, _) =
+            self.kinds_without_points.iter().copied().partition(needs_cluster);
+        let reasons = [Some("they had no fault point"), self.lack_of_cluster.as_deref()];
+        for (reason, names) in reasons.into_iter().flatten().zip([others, moves]) {
+            if !names.is_empty() {
+                text += &format!("  not tested, because {reason}: {}\n", names.join(", "));
+            }
         }
         let mut has_had_effect = BTreeMap::<&str, bool>::new();
         for run in &self.runs {
@@ -166,6 +233,9 @@ impl RehearsalReport {
         if self.violations.is_empty() && self.error.is_none() {
             text += &self.untested_kinds();
         }
+        if let Some(roles) = self.roles.describe() {
+            text += &format!("  roles without faults: {roles}\n");
+        }
         for (reason, count) in skipped {
             text += &format!("  {count} skipped, because the fault had no effect: {reason}\n");
         }
@@ -202,26 +272,16 @@ impl RehearsalReport {
     /// Returns the report for other programs.
     #[must_use]
     pub fn json(&self) -> Value {
-        let runs = self.runs.iter().zip(1..).map(|(run, number): (_, u64)| {
-            let (status, reason, violation) = match &run.status {
-                RunStatus::Passed => ("passed", None, None),
-                RunStatus::Skipped(reason) => ("skipped", Some(reason), None),
-                RunStatus::Failed(index) => ("failed", None, Some(index)),
-            };
-            json!({
-                "number": number, "description": describe_faults(&run.faults), "status": status,
-                "faults": with_report_names(&run.faults),
-                "reason": reason, "violation": violation, "seconds": run.duration.as_secs_f64(),
-            })
-        });
+        let runs = self.runs.iter().zip(1..).map(|(run, number)| run.json(number));
         let violations = self.violations.iter().map(|violation| {
-            let (cause, advice) = violation.diagnosis.cause.map(super::diagnosis::Cause::id_and_advice).unzip();
+            let (cause, advice) = violation.diagnosis.cause.map(Cause::id_and_advice).unzip();
             let file = violation.file.as_ref().and_then(|file| file.as_ref().ok()).map(|file| file.to_string_lossy());
             json!({
                 "kind": violation.outcome.kind(), "title": violation.title,
                 "faults": with_report_names(&violation.redacted_faults),
                 "evidence": violation.diagnosis.evidence, "cause": cause, "advice": advice, "output": violation.output,
                 "reproduced": violation.reproduced, "attempts": violation.attempts,
+                "brokers": violation.brokers, "roles": violation.roles.0,
                 "file": file, "replay": violation.replay_command(),
             })
         });
@@ -235,7 +295,7 @@ impl RehearsalReport {
             "status": status, "error": self.error.as_ref().map(ToString::to_string), "stopped": self.is_stopped,
             "fault_points": self.points, "untried": self.untried, "omitted": self.omitted,
             "left_out": self.left_out(), "kinds_without_points": self.kinds_without_points,
-            "runs": runs.collect::<Vec<_>>(), "violations": violations.collect::<Vec<_>>(),
+            "roles": self.roles.0, "runs": runs.collect::<Vec<_>>(), "violations": violations.collect::<Vec<_>>(),
         })
     }
 }

@@ -1,13 +1,13 @@
 //! The faults of a run, stored as a TOML file that users can edit and replay.
 
-use crate::counterexample::{self, Supervisor};
+use crate::counterexample::{self, Supervisor, Translation};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use super::action;
 use super::plan::RehearsalPlan;
-use super::redaction::{names_of, references};
+use super::redaction::{map_names, references};
 use crate::fault_injection::{BadFault, Fault};
 
 /// The faults of a run.
@@ -32,6 +32,9 @@ pub struct Schedule {
     /// The faults.
     #[serde(default, rename = "fault")]
     pub(crate) faults: Vec<Fault>,
+    /// The number of brokers of a counterexample's design.
+    #[serde(skip)]
+    pub brokers: Option<usize>,
 }
 
 /// The error for an unreadable or invalid schedule file.
@@ -56,7 +59,7 @@ impl Schedule {
             faults: faults.to_vec(),
             ..Self::default()
         };
-        schedule.texts().for_each(|text| *text = redactor.text(text));
+        schedule.map_texts(|text| redactor.text(text));
         let variables = plan.env.iter().map(|(name, value)| {
             if plan.is_bare_placeholder(value) { format!("{name}={value}") } else { name.clone() }
         });
@@ -70,12 +73,12 @@ impl Schedule {
     #[doc(hidden)]
     pub fn resolve_variables(&mut self, env: &[(String, String)]) {
         for (value, reference) in references(env) {
-            self.texts().for_each(|text| *text = text.replace(&reference, &value));
+            self.map_texts(|text| text.replace(&reference, &value));
         }
     }
 
-    /// Returns the texts that can repeat the value of a variable.
-    fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+    /// Replaces the texts that can repeat the value of a variable.
+    fn map_texts(&mut self, map: impl Fn(&str) -> String) {
         let values = self.options.iter_mut().flat_map(|(_, value)| match value {
             toml::Value::Array(list) => list.as_mut_slice(),
             one => std::slice::from_mut(one),
@@ -84,7 +87,8 @@ impl Schedule {
             toml::Value::String(text) => Some(text),
             _ => None,
         });
-        self.command.iter_mut().chain(options).chain(self.faults.iter_mut().flat_map(names_of))
+        self.command.iter_mut().chain(options).for_each(|text| *text = map(text));
+        self.faults.iter_mut().for_each(|fault| map_names(fault, &map));
     }
 
     /// Reads a schedule from a file and validates its faults. A counterexample of the simulator gives one without a command.
@@ -92,10 +96,9 @@ impl Schedule {
         let text = std::fs::read_to_string(path)?;
         let syntax = |error| ScheduleError::Syntax(describe_toml_error(&text, &error));
         let schedule: Self = if counterexample::is_scenario(&text.parse().map_err(syntax)?) {
-            Self {
-                faults: counterexample::translate(&text, Supervisor::Rehearsal)?,
-                ..Self::default()
-            }
+            let Translation { faults, brokers } =
+                counterexample::translate(&text, Supervisor::Rehearsal)?;
+            Self { faults, brokers: Some(brokers), ..Self::default() }
         } else {
             toml::from_str(&text).map_err(syntax)?
         };
@@ -132,6 +135,7 @@ mod tests {
             came_in: Some((2, 3)),
             command: vec!["pytest".to_owned(), "-k".to_owned(), "x y".to_owned()],
             directory: Some(dir.path().to_owned()),
+            brokers: None,
             options: toml::toml! { to = ["receipts"] },
             faults: vec![
                 Fault::at_response("EndTxn", "drop").of_client("c").nth(2),

@@ -15,16 +15,19 @@ use verdict_server::lifecycle::{LifecycleState, reached};
 use super::action::kind_of;
 use super::baseline::Baseline;
 use super::descriptions::{describe_faults, describe_outcome};
+use super::diagnosis::{Diagnosis, diagnose};
 use super::error::RunError;
-use super::fault_points::{PointSelection, is_slow, kinds_without_points, omitted_points, points};
+use super::exits::exits;
+use super::fault_points::{is_slow, kinds_without_points};
 use super::outcome::{RunOutcome, RunResult};
+use super::pass::{Pass, Point};
+use super::placement::RoleHistory;
 use super::plan::RehearsalPlan;
 use super::redaction::Redactor;
 use super::report::{RehearsalReport, RunRecord, RunStatus};
 use super::run::run;
 use super::run::run_first;
 use super::schedule::Schedule;
-use super::transaction_classes::classify;
 use super::violation::Violation;
 use crate::exactly_once_check::summarize;
 use crate::fault_injection::Fault;
@@ -67,6 +70,14 @@ struct Search<'a> {
     has_printed: &'a AtomicBool,
     redactor: Redactor,
     started: Instant,
+}
+
+/// A run with faults.
+struct FinishedRun<'a> {
+    plan: &'a RehearsalPlan,
+    faults: &'a [Fault],
+    result: &'a RunResult,
+    baseline: &'a Baseline,
 }
 
 impl Rehearsal {
@@ -137,11 +148,52 @@ impl Search<'_> {
     }
 
     async fn run(mut self, replayed: Option<&Schedule>) -> Result<(), RunError> {
-        let Some((baseline, points)) = self.run_baseline().await? else { return Ok(()) };
-        match replayed {
-            Some(schedule) => self.replay(&schedule.faults, &baseline).await,
-            None => self.try_points(points, Arc::new(baseline)).await,
+        let Some((baseline, first)) = self.run_baseline().await? else { return Ok(()) };
+        if let Some(schedule) = replayed {
+            return self.replay(&schedule.faults, &baseline).await;
         }
+        let mut pass = Pass::of(&self.rehearsal.plan, &first);
+        if self.rehearsal.plan.brokers() == 1 {
+            self.report.lack_of_cluster = self.add_moves(&mut pass, &baseline).await.err();
+        }
+        self.report.omitted = pass.omitted;
+        self.try_points(pass.points, Arc::new(baseline)).await
+    }
+
+    /// Adds the points of a cluster to a pass on one broker, or returns the reason why it gets none.
+    async fn add_moves(&mut self, pass: &mut Pass, baseline: &Baseline) -> Result<(), String> {
+        let own = &self.rehearsal.plan;
+        let Some(plan) = own.for_moves().map(Arc::new) else {
+            let option =
+                if own.has_fixed_port() { "a free port or --brokers 3" } else { "--brokers 3" };
+            return Err(format!("they need a cluster ({option})"));
+        };
+        if !self.may_start(0) || Pass::skips_all_moves(&plan) {
+            return Err("the options leave them out".to_owned());
+        }
+        let result = run(&plan, &[], baseline).await;
+        let result =
+            result.map_err(|error| self.redactor.line(&format!("on a cluster, {error}")))?;
+        let is_wrong = match &result.outcome {
+            RunOutcome::Passed => false,
+            RunOutcome::CheckFailed(..) => true,
+            RunOutcome::Violated(_) if !plan.expectation.compares_contents() => true,
+            // The service may reach only one address, or its output may depend on the order of its input.
+            other => {
+                let problem = self.redactor.line(&describe_outcome(other));
+                return Err(format!("without faults on a cluster (--brokers 3), {problem}"));
+            }
+        };
+        if is_wrong {
+            self.record_baseline(&plan, &result);
+            let violation = self.report.violations.last_mut().expect("the run has failed");
+            violation.save(&plan, &self.rehearsal.save, &result);
+            return Err("the run without faults failed on a cluster".to_owned());
+        }
+        // It is not among the runs, so that --runs reaches the same points with and without a cluster.
+        self.print_baseline(&plan, &result);
+        pass.add_moves(&plan, &result);
+        Ok(())
     }
 
     fn may_start(&self, in_flight: usize) -> bool {
@@ -149,7 +201,7 @@ impl Search<'_> {
     }
 
     /// Performs the runs without faults. Returns `None` if the program fails in them.
-    async fn run_baseline(&mut self) -> Result<Option<(Baseline, Vec<Fault>)>, RunError> {
+    async fn run_baseline(&mut self) -> Result<Option<(Baseline, RunResult)>, RunError> {
         let plan = &*self.rehearsal.plan;
         let first = run_first(plan, &mut self.report.first_run_log).await;
         self.report.first_run_log = None;
@@ -159,7 +211,7 @@ impl Search<'_> {
         } else if !first.traffic.preset_topics.is_empty() {
             self.print("the program skipped its input, as with auto.offset.reset=latest, so its groups start with a committed offset of 0");
         }
-        self.record_baseline(&first);
+        self.record_baseline(plan, &first);
         if first.outcome != RunOutcome::Passed {
             return Ok(None);
         }
@@ -181,26 +233,40 @@ impl Search<'_> {
             if let RunOutcome::Violated(mismatches) = &second.outcome {
                 return Err(RunError::Nondeterministic(summarize(mismatches)));
             }
-            self.record_baseline(&second);
+            self.record_baseline(plan, &second);
             if second.outcome != RunOutcome::Passed {
                 return Ok(None);
             }
         }
-        let transactions =
-            classify(&first.traffic, &first.snapshot.records, |it| plan.check.by.extract(it));
-        let selection = PointSelection::of(plan, &transactions);
-        self.report.omitted = omitted_points(&first.events, &first.traffic, selection);
-        Ok(Some((baseline, points(&first.events, &first.traffic, selection))))
+        Ok(Some((baseline, first)))
     }
 
-    fn record_baseline(&mut self, result: &RunResult) {
-        self.print(&format!("run without faults: {:.1} s", result.duration.as_secs_f64()));
-        let has_passed = result.outcome == RunOutcome::Passed;
-        if !has_passed {
-            self.report.violations.push(Violation::new(&self.rehearsal.plan, &[], result));
+    fn print_baseline(&mut self, plan: &RehearsalPlan, result: &RunResult) {
+        let seconds = result.duration.as_secs_f64();
+        match plan.brokers() {
+            1 => self.print(&format!("run without faults: {seconds:.1} s")),
+            brokers => {
+                self.print(&format!("run without faults on {brokers} brokers: {seconds:.1} s"));
+            }
         }
-        let status = if has_passed { RunStatus::Passed } else { RunStatus::Failed(0) };
-        self.report.runs.push(RunRecord { faults: Vec::new(), status, duration: result.duration });
+        self.report.roles = RoleHistory::of(&result.events, |role| self.redactor.line(role));
+    }
+
+    fn record_baseline(&mut self, plan: &RehearsalPlan, result: &RunResult) {
+        self.print_baseline(plan, result);
+        let mut status = RunStatus::Passed;
+        if result.outcome != RunOutcome::Passed {
+            status = RunStatus::Failed(self.report.violations.len());
+            self.report.violations.push(Violation::new(plan, &[], result));
+        }
+        self.report.runs.push(RunRecord {
+            faults: Vec::new(),
+            status,
+            duration: result.duration,
+            brokers: plan.brokers(),
+            exits: Vec::new(),
+            diagnosis: Diagnosis::default(),
+        });
     }
 
     async fn replay(&mut self, faults: &[Fault], baseline: &Baseline) -> Result<(), RunError> {
@@ -217,7 +283,7 @@ impl Search<'_> {
                     self.report.violations.push(Violation::new(plan, faults, &result));
                 }
             }
-            self.record(faults, &result, 0, "");
+            self.record(&FinishedRun { plan, faults, result: &result, baseline }, 0, "");
             if let Some(violation) = self.report.violations.first_mut() {
                 violation.reproduced = failed;
                 violation.attempts = tried;
@@ -228,40 +294,41 @@ impl Search<'_> {
 
     async fn try_points(
         &mut self,
-        points: Vec<Fault>,
+        points: Vec<Point>,
         baseline: Arc<Baseline>,
     ) -> Result<(), RunError> {
         let rehearsal = self.rehearsal;
         self.report.points = points.len();
         self.report.untried = points.len();
+        let faults: Vec<Fault> = points.iter().map(|point| point.fault.clone()).collect();
         self.report.kinds_without_points =
-            kinds_without_points(&points, &rehearsal.plan.skipped_kinds);
+            kinds_without_points(&faults, &rehearsal.plan.skipped_kinds);
         self.print(&format!("{} fault points to try", points.len()));
         let has_limit = rehearsal.runs.is_some() || rehearsal.time.is_some();
         // Random combinations never run out, so only a search with a limit tries them.
         let mut combined = Vec::new();
         if has_limit {
-            combined.extend(points.iter().filter(|fault| !is_slow(fault)).cloned());
+            combined.extend(points.iter().filter(|point| !is_slow(&point.fault)).cloned());
         }
-        let mut slow_points = points.iter().filter(|fault| is_slow(fault)).count();
+        let mut slow_points = faults.iter().filter(|fault| is_slow(fault)).count();
         let mut untried = VecDeque::from(points);
         let mut random = fastrand::Rng::with_seed(rehearsal.seed);
         let mut in_flight = JoinSet::new();
         while self.report.violations.len() < rehearsal.violations_max {
             while in_flight.len() < rehearsal.jobs && self.may_start(in_flight.len()) {
-                let faults = match untried.pop_front() {
-                    Some(fault) => Some(vec![fault]),
-                    None => random_faults(&combined, &mut random),
+                let next = untried.pop_front().map(|point| (point.plan, vec![point.fault]));
+                let Some((plan, faults)) = next.or_else(|| random_faults(&combined, &mut random))
+                else {
+                    break;
                 };
-                let Some(faults) = faults else { break };
-                let plan = Arc::clone(&rehearsal.plan);
                 let baseline = Arc::clone(&baseline);
                 in_flight.spawn(async move {
-                    run(&plan, &faults, &baseline).await.map(|result| (faults, result))
+                    run(&plan, &faults, &baseline).await.map(|result| (plan, faults, result))
                 });
             }
             let Some(done) = in_flight.join_next().await else { break };
-            let (faults, result) = done.map_err(|panic| RunError::Broker(panic.to_string()))??;
+            let (plan, faults, result) =
+                done.map_err(|panic| RunError::Broker(panic.to_string()))??;
             // A random combination has at least two faults.
             if faults.len() == 1 {
                 self.report.untried -= 1;
@@ -270,42 +337,51 @@ impl Search<'_> {
                 slow_points -= 1;
             }
             let estimate = self.estimate(slow_points);
+            let finished =
+                FinishedRun { plan: &plan, faults: &faults, result: &result, baseline: &baseline };
             if result.outcome == RunOutcome::Passed {
-                self.record(&faults, &result, 0, &estimate);
+                self.record(&finished, 0, &estimate);
                 continue;
             }
             if let (RunOutcome::Hung(_), [hung]) = (&result.outcome, &*faults) {
                 // The other faults of this kind probably take as long, so they are tried last.
-                untried.make_contiguous().sort_by_key(|fault| kind_of(fault) == kind_of(hung));
+                untried.make_contiguous().sort_by_key(|it| kind_of(&it.fault) == kind_of(hung));
             }
-            let violation = Violation::new(&rehearsal.plan, &faults, &result);
-            let known =
-                self.report.violations.iter().position(|known| known.has_same_cause(&violation));
-            self.record(&faults, &result, known.unwrap_or(self.report.violations.len()), &estimate);
-            match known {
-                Some(index) => {
-                    let description = self.redactor.line(&describe_faults(&faults));
-                    self.report.violations[index].other_faults.push(description);
+            let is_new = self.record_violation(&finished, &estimate);
+            if is_new {
+                if self.report.violations.len() == rehearsal.violations_max {
+                    in_flight.shutdown().await;
                 }
-                None => {
-                    self.report.violations.push(violation);
-                    if self.report.violations.len() == rehearsal.violations_max {
-                        in_flight.shutdown().await;
-                    }
-                    self.shrink_and_save(result, &baseline).await?;
-                }
+                self.shrink_and_save(&plan, result, &baseline).await?;
             }
         }
         Ok(())
     }
 
+    /// Adds a failed run to the report. Returns whether no earlier violation has the same cause.
+    fn record_violation(&mut self, run: &FinishedRun<'_>, estimate: &str) -> bool {
+        let violation = Violation::new(run.plan, run.faults, run.result);
+        let known =
+            self.report.violations.iter().position(|known| known.has_same_cause(&violation));
+        self.record(run, known.unwrap_or(self.report.violations.len()), estimate);
+        match known {
+            Some(index) => {
+                let description = self.redactor.line(&describe_faults(run.faults));
+                self.report.violations[index].other_faults.push(description);
+            }
+            None => self.report.violations.push(violation),
+        }
+        known.is_none()
+    }
+
     /// Removes the faults that the newest violation does not need, and measures how often it reproduces.
     async fn shrink_and_save(
         &mut self,
+        plan: &RehearsalPlan,
         mut result: RunResult,
         baseline: &Baseline,
     ) -> Result<(), RunError> {
-        let Rehearsal { plan, save, jobs, .. } = self.rehearsal;
+        let Rehearsal { save, jobs, .. } = self.rehearsal;
         let violation =
             self.report.violations.last_mut().expect("the caller has added a violation");
         violation.save(plan, save, &result);
@@ -344,11 +420,20 @@ impl Search<'_> {
     }
 
     /// Adds a run to the report and prints it. If it failed, it showed the violation with this index.
-    fn record(&mut self, faults: &[Fault], result: &RunResult, violation: usize, estimate: &str) {
+    fn record(&mut self, run: &FinishedRun<'_>, violation: usize, estimate: &str) {
+        let FinishedRun { plan, faults, result, baseline } = *run;
+        let mut exits = exits(&result.process_events);
+        let is_pass = result.outcome == RunOutcome::Passed && result.lack_of_effect.is_none();
+        if !is_pass || exits.len() <= baseline.exits {
+            exits.clear();
+        }
+        let mut diagnosis =
+            if exits.is_empty() { Diagnosis::default() } else { diagnose(plan, faults, result) };
+        diagnosis.evidence.iter_mut().for_each(|fact| *fact = self.redactor.line(fact));
         let (status, text) = match (&result.outcome, &result.lack_of_effect) {
             (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),
             (RunOutcome::Passed, Some(reason)) => {
-                self.report.note_failed_instance(&self.rehearsal.plan, faults, result);
+                self.report.note_failed_instance(plan, faults, result);
                 (RunStatus::Skipped(self.redactor.line(reason)), format!("skipped, {reason}"))
             }
             (outcome, _) => {
@@ -359,6 +444,9 @@ impl Search<'_> {
             faults: self.redactor.faults(faults),
             status,
             duration: result.duration,
+            brokers: plan.brokers(),
+            exits,
+            diagnosis,
         });
         let number = self.report.runs.len();
         let seconds = result.duration.as_secs_f64();
@@ -399,8 +487,16 @@ fn format_time(time: Duration) -> String {
     }
 }
 
-/// Returns a random combination of faults, or `None` if there are no points.
-fn random_faults(points: &[Fault], random: &mut fastrand::Rng) -> Option<Vec<Fault>> {
+/// Returns a random combination of faults for one number of brokers, or `None` if there are no points.
+fn random_faults(
+    points: &[Point],
+    random: &mut fastrand::Rng,
+) -> Option<(Arc<RehearsalPlan>, Vec<Fault>)> {
     let count = random.usize(2..=FAULTS_MAX);
-    (0..count).map(|_| random.choice(points).cloned()).collect()
+    let first = random.choice(points)?;
+    let alike: Vec<&Point> =
+        points.iter().filter(|it| Arc::ptr_eq(&it.plan, &first.plan)).collect();
+    let others = (1..count).filter_map(|_| random.choice(&alike).copied());
+    let faults = std::iter::once(first).chain(others).map(|point| point.fault.clone());
+    Some((Arc::clone(&first.plan), faults.collect()))
 }

@@ -44,8 +44,11 @@ pub(super) fn page(
     result: &RunResult,
 ) -> String {
     let title = schedule.title.as_str();
-    let mut builder =
-        TimelineBuilder::new(Timeline { facts, ..Timeline::new(title) }, &result.traffic);
+    let mut builder = TimelineBuilder::new(
+        Timeline { facts, ..Timeline::new(title) },
+        plan.brokers(),
+        &result.traffic,
+    );
     builder.has_process_lanes = plan.service.is_some();
     for event in &result.process_events {
         builder.add_process_event(event);
@@ -78,7 +81,7 @@ struct TimelineBuilder<'a> {
     traffic: &'a Traffic,
     /// Whether requests are shown by process instead of by client id.
     has_process_lanes: bool,
-    broker: LaneId,
+    brokers: Vec<LaneId>,
     clients: BTreeMap<String, LaneId>,
     partitions: BTreeMap<String, LaneId>,
     /// The requests that have no response yet.
@@ -90,13 +93,15 @@ struct TimelineBuilder<'a> {
 }
 
 impl<'a> TimelineBuilder<'a> {
-    fn new(mut timeline: Timeline, traffic: &'a Traffic) -> Self {
-        let broker = timeline.lane(LaneKind::Broker, "broker", "");
+    fn new(mut timeline: Timeline, brokers: usize, traffic: &'a Traffic) -> Self {
+        let name = |broker| if brokers == 1 { "broker".to_owned() } else { format!("b{broker}") };
+        let brokers =
+            (0..brokers).map(|it| timeline.lane(LaneKind::Broker, name(it), "")).collect();
         Self {
             timeline,
             traffic,
             has_process_lanes: false,
-            broker,
+            brokers,
             clients: BTreeMap::new(),
             partitions: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -111,6 +116,7 @@ impl<'a> TimelineBuilder<'a> {
             ProcessEventKind::Exited(status) if !status.success() => StepKind::Crash,
             ProcessEventKind::Line(_)
             | ProcessEventKind::Exited(_)
+            | ProcessEventKind::Terminated
             | ProcessEventKind::Killed(END_OF_RUN) => StepKind::Note,
             ProcessEventKind::Killed(_) => StepKind::Crash,
             ProcessEventKind::Paused => StepKind::Fault,
@@ -122,9 +128,10 @@ impl<'a> TimelineBuilder<'a> {
         }
     }
 
-    fn add_event(&mut self, TimedEvent { at_us, event }: &TimedEvent, schedule: &Schedule) {
+    fn add_event(&mut self, TimedEvent { at_us, broker, event }: &TimedEvent, schedule: &Schedule) {
         let at_us = *at_us;
-        let broker = self.broker;
+        let broker = self.brokers[broker.unwrap_or(0)];
+        let mut note = |kind, text: &str| _ = self.timeline.note(at_us, broker, kind, text);
         match event {
             Event::Request(request) => {
                 let client = self.client(request);
@@ -154,11 +161,13 @@ impl<'a> TimelineBuilder<'a> {
                 self.timeline.steps[step].is_minor = is_minor;
                 self.timeline.steps[step].answer_to = self.in_flight.remove(&key_of(request));
             }
-            Event::Fault { fault } => self.add_fault(at_us, *fault, schedule),
-            Event::Held { at } => self.note(at_us, StepKind::Note, format!("is held at {at}")),
-            Event::Continued => self.note(at_us, StepKind::Note, "resumes".to_owned()),
-            Event::Crashed => self.note(at_us, StepKind::Crash, "crashes".to_owned()),
-            Event::Ready => self.note(at_us, StepKind::Ready, "is ready".to_owned()),
+            Event::Fault { fault } => self.add_fault(at_us, broker, *fault, schedule),
+            Event::Held { at } => note(StepKind::Note, &format!("is held at {at}")),
+            Event::Continued => note(StepKind::Note, "resumes"),
+            Event::Crashed => note(StepKind::Crash, "crashes"),
+            Event::Stopping => note(StepKind::Crash, "shuts down"),
+            Event::Role { role } => note(StepKind::Note, &format!("is {role}")),
+            Event::Ready => note(StepKind::Ready, "is ready"),
             Event::Offsets { topic, partition, last_stable, end } => {
                 let lane = self.partition(format!("{topic}-{partition}"));
                 let last_stable = *last_stable;
@@ -166,12 +175,12 @@ impl<'a> TimelineBuilder<'a> {
                 self.timeline.offsets.push(PartitionOffsets { at_us, lane, last_stable, end });
             }
             Event::Advanced { ms } => {
-                self.note(at_us, StepKind::Note, format!("clock advances by {} s", ms / 1_000));
+                note(StepKind::Note, &format!("clock advances by {} s", ms / 1_000));
             }
         }
     }
 
-    fn add_fault(&mut self, at_us: u64, number: u64, schedule: &Schedule) {
+    fn add_fault(&mut self, at_us: u64, broker: LaneId, number: u64, schedule: &Schedule) {
         // The injector numbers its faults from 1, and does not know those at dependencies.
         let at_broker = schedule.faults.iter().filter(|fault| dependency_of(fault).is_none());
         let mut text = "injected fault".to_owned();
@@ -180,7 +189,7 @@ impl<'a> TimelineBuilder<'a> {
             // The broker never handled the request that triggered such a fault.
             if matches!(
                 kind_of(fault),
-                Some(Kind::LoseRequest | Kind::CrashClient | Kind::CrashBroker)
+                Some(Kind::LoseRequest | Kind::CrashClient | Kind::CrashBroker | Kind::Shutdown)
             ) && let Some(api) = fault.at.request.as_deref()
                 && let Some(&request) = self.last_requests.get(api)
                 && let Some(trip) = &mut self.timeline.steps[request].trip
@@ -188,7 +197,7 @@ impl<'a> TimelineBuilder<'a> {
                 trip.fate = DeliveryStatus::Lost;
             }
         }
-        let step = self.timeline.note(at_us, self.broker, StepKind::Fault, text);
+        let step = self.timeline.note(at_us, broker, StepKind::Fault, text);
         self.first_fault.get_or_insert(step);
     }
 
@@ -223,10 +232,6 @@ impl<'a> TimelineBuilder<'a> {
             let step = self.timeline.note(at_us, dependency, StepKind::Fault, text);
             self.first_fault.get_or_insert(step);
         }
-    }
-
-    fn note(&mut self, at_us: u64, kind: StepKind, text: String) {
-        self.timeline.note(at_us, self.broker, kind, text);
     }
 
     fn partition(&mut self, name: String) -> LaneId {

@@ -7,6 +7,7 @@ use super::action::kind_of;
 use super::descriptions::{describe_faults, describe_outcome};
 use super::diagnosis::{Diagnosis, diagnose};
 use super::outcome::{RunOutcome, RunResult};
+use super::placement::RoleHistory;
 use super::plan::{Expectation, RehearsalPlan};
 use super::process::{ProcessEventKind, ProcessRole, last_lines};
 use super::schedule::Schedule;
@@ -31,6 +32,8 @@ pub(super) struct Violation {
     /// The faults for reports.
     pub(super) redacted_faults: Vec<Fault>,
     pub(super) diagnosis: Diagnosis,
+    pub(super) brokers: usize,
+    pub(super) roles: RoleHistory,
     /// The output that shows what went wrong, if any.
     pub(super) output: String,
     /// The number of runs with these faults.
@@ -69,7 +72,9 @@ impl Violation {
         };
         diagnosis.evidence.iter_mut().for_each(|fact| *fact = redactor.line(fact));
         Self {
-            title: redactor.line(&title(&result.outcome, faults)),
+            title: redactor.line(&title(&result.outcome, faults, plan.brokers())),
+            brokers: plan.brokers(),
+            roles: RoleHistory::of(&result.events, |role| redactor.line(role)),
             outcome: result.outcome.clone(),
             faults: faults.to_vec(),
             redacted_faults: redactor.faults(faults),
@@ -113,6 +118,7 @@ impl Violation {
         lines.extend(
             self.diagnosis.cause.map(|cause| format!("likely cause: {}", cause.id_and_advice().1)),
         );
+        lines.extend(self.roles.describe().map(|roles| format!("roles: {roles}")));
         lines.extend(self.hint.as_ref().map(|hint| format!("hint: {hint}")));
         lines.extend(self.output.lines().map(|line| format!("| {line}")));
         if let Some(first) = self.other_faults.first() {
@@ -153,6 +159,7 @@ impl Violation {
                 .cause
                 .map(|cause| ("likely cause".to_owned(), cause.id_and_advice().1.to_owned())),
         );
+        facts.extend(self.roles.describe().map(|roles| ("roles".to_owned(), roles)));
         facts.extend(self.replay_command().map(|command| ("replay with".to_owned(), command)));
         let written = schedule
             .write(&file)
@@ -169,10 +176,11 @@ impl Violation {
     }
 }
 
-fn title(outcome: &RunOutcome, faults: &[Fault]) -> String {
+fn title(outcome: &RunOutcome, faults: &[Fault], brokers: usize) -> String {
     let outcome = describe_outcome(outcome);
     if faults.is_empty() {
-        format!("the run without faults failed: {outcome}")
+        let cluster = if brokers > 1 { format!(" on {brokers} brokers") } else { String::new() };
+        format!("the run without faults{cluster} failed: {outcome}")
     } else {
         format!("{outcome}: {}", describe_faults(faults))
     }

@@ -1,10 +1,12 @@
 //! Creates, fills and reads the topics of a test broker. Its requests are exempt from faults.
 
+mod client;
 mod read;
 mod record_json;
 pub(crate) mod test_api;
 mod write;
 
+pub(crate) use self::client::KitClient;
 pub(crate) use self::read::{
     GroupOffsets, ScannedRecord, TopicReader, TxnOutcome, first_unconsumed,
 };

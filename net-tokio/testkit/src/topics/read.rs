@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::OffsetFetchRequestData;
 use kacrab_protocol::generated::offset_fetch_request::OffsetFetchRequestGroup;
-use verdict_client::consumer::ClusterReader;
-use verdict_client::{Client, ClientError, ClientSecurity, check, unexpected};
+use verdict_client::consumer::IsolationLevel;
+use verdict_client::routing::Target;
+use verdict_client::{ClientError, check, unexpected};
 use verdict_core::batch::{Record, batches, parse_marker, records};
 use verdict_core::types::{Offset, TopicPartition, TxnDecision};
 use verdict_core::wire::{Request, Response};
 
-use super::INJECTOR_CLIENT_ID;
+use super::client::KitClient;
 
 /// The last version of OffsetFetch that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
@@ -83,22 +84,19 @@ pub(crate) fn first_unconsumed<'a>(
 
 /// A client that reads records and committed offsets.
 pub(crate) struct TopicReader {
-    source: ClusterReader,
-    address: String,
+    client: KitClient,
 }
 
 impl TopicReader {
     pub(crate) async fn connect(broker: SocketAddr) -> Result<Self, ClientError> {
-        let (address, security) = (broker.to_string(), ClientSecurity::default());
-        let source = ClusterReader::connect(&address, &security, INJECTOR_CLIENT_ID).await?;
-        Ok(Self { source, address })
+        Ok(Self { client: KitClient::connect(broker).await? })
     }
 
     /// Returns the number of partitions of each topic that is not internal.
     pub(crate) async fn topics(&mut self) -> Result<BTreeMap<String, i32>, ClientError> {
         let mut topics = BTreeMap::new();
-        let partitions = self.source.metadata().await?.partitions;
-        for partition in partitions.keys().filter(|it| !it.topic.is_internal()) {
+        for partition in self.client.partitions().await?.iter().filter(|it| !it.topic.is_internal())
+        {
             *topics.entry(partition.topic.to_string()).or_default() += 1;
         }
         Ok(topics)
@@ -109,11 +107,11 @@ impl TopicReader {
         &mut self,
         topics: &[String],
     ) -> Result<Vec<ScannedRecord>, ClientError> {
-        let overview = self.source.metadata().await?;
+        self.client.wait_for_markers().await;
         let mut found = Vec::new();
-        for (partition, metadata) in &overview.partitions {
+        for partition in &self.client.partitions().await? {
             if topics.iter().any(|topic| *topic == partition.topic.as_str()) {
-                found.extend(self.partition(metadata.leader, partition).await?);
+                found.extend(self.partition(partition).await?);
             }
         }
         Ok(found)
@@ -121,19 +119,14 @@ impl TopicReader {
 
     async fn partition(
         &mut self,
-        leader: i32,
         partition: &TopicPartition,
     ) -> Result<Vec<ScannedRecord>, ClientError> {
-        let mut offset = self.source.log_start(leader, partition).await?;
+        let mut offset = self.client.log_start(partition).await?;
         let mut found: Vec<ScannedRecord> = Vec::new();
         let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
         loop {
-            let positions = [(partition.clone(), offset)];
-            let fetched = self.source.fetch(leader, &positions, 0).await?;
-            let Some(fetched) = fetched.into_iter().next() else { return Ok(found) };
-            if fetched.error_code != 0 {
-                return Err(ClientError::Refused(fetched.error_code.into()));
-            }
+            let fetched = self.client.fetch(partition, offset, IsolationLevel::Uncommitted).await?;
+            let Some(fetched) = fetched else { return Ok(found) };
             let before = offset;
             for batch in batches(fetched.batches) {
                 let batch = batch.map_err(|error| ClientError::Protocol(error.to_string()))?;
@@ -183,7 +176,7 @@ impl TopicReader {
         &mut self,
         groups: &BTreeSet<String>,
     ) -> Result<GroupOffsets, ClientError> {
-        let mut client = Client::connect(&self.address, INJECTOR_CLIENT_ID).await?;
+        self.client.wait_for_markers().await;
         let mut offsets = GroupOffsets::new();
         for name in groups {
             let group = OffsetFetchRequestGroup::default()
@@ -192,7 +185,8 @@ impl TopicReader {
                 .with_topics(None);
             let data = OffsetFetchRequestData::default().with_groups(vec![group]);
             let request = Request::OffsetFetch(data);
-            let response = client.call(OFFSET_FETCH_VERSION, &request).await?;
+            let coordinator = Target::GroupCoordinator(name.clone());
+            let response = self.client.call(&coordinator, OFFSET_FETCH_VERSION, &request).await?;
             let Response::OffsetFetch(response) = response else {
                 return Err(unexpected(&response));
             };

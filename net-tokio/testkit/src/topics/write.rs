@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use kacrab_protocol::KafkaString;
 use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kacrab_protocol::generated::{self as kafka, ErrorCode};
-use verdict_client::routing::{FIND_COORDINATOR_VERSION, Target};
-use verdict_client::{Client, ClientError, check, unexpected};
+use verdict_client::routing::Target;
+use verdict_client::{ClientError, check, unexpected};
 use verdict_core::batch::BatchBuilder;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name, code_of};
 use verdict_transport::clock::wall_ms;
 
-use super::INJECTOR_CLIENT_ID;
+use super::client::KitClient;
 use super::record_json::TestRecord;
 
 /// The records of a partition are split into about this many batches, so that consumers can stop
@@ -23,8 +22,6 @@ const BATCHES_PER_PARTITION: usize = 50;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The default of `transaction.max.timeout.ms`.
 const TRANSACTION_TIMEOUT_MS: i32 = 15 * 60 * 1_000;
-const ATTEMPTS_MAX: u32 = 500;
-const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The error for a topic that cannot be created or written to.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +46,7 @@ pub(crate) struct OpenTransaction {
 
 /// A client that prepares the topics of a test.
 pub(crate) struct TopicWriter {
-    client: Client,
+    client: KitClient,
 }
 
 fn text(text: &str) -> KafkaString {
@@ -58,20 +55,7 @@ fn text(text: &str) -> KafkaString {
 
 impl TopicWriter {
     pub(crate) async fn connect(broker: SocketAddr) -> Result<Self, ClientError> {
-        Ok(Self { client: Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await? })
-    }
-
-    /// Sends a request, and again while a coordinator is busy.
-    async fn call(&mut self, version: i16, request: &Request) -> Result<Response, ClientError> {
-        let mut attempts = 0;
-        loop {
-            attempts += 1;
-            let response = self.client.call(version, request).await?;
-            if !Target::Bootstrap.must_retry(&response) || attempts == ATTEMPTS_MAX {
-                return Ok(response);
-            }
-            tokio::time::sleep(RETRY_BACKOFF).await;
-        }
+        Ok(Self { client: KitClient::connect(broker).await? })
     }
 
     pub(crate) async fn create_topic(
@@ -91,7 +75,8 @@ impl TopicWriter {
         let data = kafka::CreateTopicsRequestData::default()
             .with_topics(vec![creatable])
             .with_timeout_ms(30_000);
-        let response = self.call(5, &Request::CreateTopics(data)).await?;
+        let response =
+            self.client.call(&Target::Bootstrap, 5, &Request::CreateTopics(data)).await?;
         let Response::CreateTopics(created) = &response else {
             return Err(unexpected(&response).into());
         };
@@ -108,18 +93,19 @@ impl TopicWriter {
     /// Begins a transaction. This aborts the open transaction of the id, and fences its producer.
     pub(crate) async fn begin(&mut self, id: &str) -> Result<OpenTransaction, ClientError> {
         // On a new broker, this creates the transaction log.
-        let find = Target::TxnCoordinator(id.to_owned()).lookup_request();
-        check(code_of(&self.call(FIND_COORDINATOR_VERSION, &find).await?))?;
+        let coordinator = Target::TxnCoordinator(id.to_owned());
+        self.client.find_coordinator(&coordinator).await?;
         let init = kafka::InitProducerIdRequestData::default()
             .with_transactional_id(Some(text(id)))
             .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS)
             .with_producer_id(-1)
             .with_producer_epoch(-1);
-        let mut response = self.call(4, &Request::InitProducerId(init.clone())).await?;
+        let mut response =
+            self.client.call(&coordinator, 4, &Request::InitProducerId(init.clone())).await?;
         if code_of(&response) == ErrorCode::InvalidTransactionTimeout.code() {
             // The test has lowered the broker's limit.
             let init = init.with_transaction_timeout_ms(1_000);
-            response = self.call(4, &Request::InitProducerId(init)).await?;
+            response = self.client.call(&coordinator, 4, &Request::InitProducerId(init)).await?;
         }
         let Response::InitProducerId(data) = &response else { return Err(unexpected(&response)) };
         check(data.error_code)?;
@@ -186,9 +172,8 @@ impl TopicWriter {
             let topic_data = kafka::TopicProduceData::default()
                 .with_name(text(partition.topic.as_str()))
                 .with_partition_data(vec![partition_data]);
-            // From version 12 on, Produce adds the partition to the transaction.
-            let code =
-                code_of(&self.client.produce(12, &data.with_topic_data(vec![topic_data])).await?);
+            let data = data.with_topic_data(vec![topic_data]);
+            let code = code_of(&self.client.produce(partition, &data).await?);
             if code != 0 {
                 return Err(WriteError::Produce {
                     partition: partition.clone(),

@@ -1,6 +1,7 @@
 //! Runs `verdict rehearse` on the programs in `examples/`. It must find their bugs, and the correct
 //! versions must pass.
 
+mod moves;
 mod service;
 
 use std::path::{Path, PathBuf};

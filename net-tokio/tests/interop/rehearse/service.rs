@@ -16,35 +16,35 @@ const SHORT_KILL: &str = "crash-client expire";
 const SHORT_SESSION: &str = "session.timeout.ms=6000 heartbeat.interval.ms=500";
 
 /// A directory with an input file, a link to the service, and a `rehearse.toml`.
-struct Project(TempDir);
+pub(super) struct Project(TempDir);
 
 /// The result of a rehearsal.
-struct Rehearsed {
-    code: i32,
+pub(super) struct Rehearsed {
+    pub(super) code: i32,
     /// Stdout followed by stderr.
-    text: String,
+    pub(super) text: String,
     /// The last line of stdout.
     last_line: String,
-    json: Value,
+    pub(super) json: Value,
 }
 
 impl Rehearsed {
     #[track_caller]
-    fn assert(&self, code: i32, parts: &[&str]) {
+    pub(super) fn assert(&self, code: i32, parts: &[&str]) {
         assert_eq!(self.code, code, "{}", self.text);
         parts
             .iter()
             .for_each(|part| assert!(self.text.contains(part), "no `{part}` in: {}", self.text));
     }
 
-    fn statuses(&self) -> Vec<&str> {
+    pub(super) fn statuses(&self) -> Vec<&str> {
         let runs = self.json["runs"].as_array().expect("a list of runs");
         runs.iter().filter_map(|run| run["status"].as_str()).collect()
     }
 }
 
 impl Project {
-    fn new(mode: &str) -> Self {
+    pub(super) fn new(mode: &str) -> Self {
         Self::of("receipts", mode)
     }
 
@@ -65,15 +65,15 @@ impl Project {
         self.0.path().join(name)
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub(super) fn write(&self, name: &str, text: &str) {
         std::fs::write(self.path(name), text).expect("written");
     }
 
-    fn read(&self, name: &str) -> String {
+    pub(super) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    fn rehearse(&self, options: &[&str]) -> Rehearsed {
+    pub(super) fn rehearse(&self, options: &[&str]) -> Rehearsed {
         let mut command = Command::new(env!("CARGO_BIN_EXE_verdict"));
         let output = command
             .args(["rehearse", "--json", "report.json"])
@@ -94,7 +94,7 @@ impl Project {
     }
 
     /// Runs the service once without faults and once with the fault that this TOML describes.
-    fn with_fault(&self, fault: &str, options: &[&str]) -> Rehearsed {
+    pub(super) fn with_fault(&self, fault: &str, options: &[&str]) -> Rehearsed {
         let saved = self.read("rehearse.toml").parse::<toml::Table>().expect("valid TOML");
         let command: Vec<&str> = saved["command"].as_str().expect("a command").split(' ').collect();
         self.write("fault.toml", &format!("command = {command:?}\n[[fault]]\n{fault}"));
@@ -113,7 +113,7 @@ impl Project {
     }
 }
 
-fn before(api: &str, action: &str) -> String {
+pub(super) fn before(api: &str, action: &str) -> String {
     format!("at = {{ request = '{api}' }}\ndo = '{action}'")
 }
 
@@ -382,6 +382,8 @@ fn share_consumer_that_accepts_after_its_output_is_at_least_once() {
         0,
         &["not tested, because they had no fault point: hang-request, delay-response\n"],
     );
+    // This service sends all its requests to the bootstrap address.
+    result.assert(0, &["not tested, because without faults on a cluster"]);
     assert_eq!(result.statuses(), ["passed"; 4]);
 }
 

@@ -24,6 +24,10 @@ pub(in crate::rehearse) enum Cause {
     CommitAfterFailedSend,
     RebootstrapHang,
     ResetWhileBlocked,
+    TornSend,
+    FatalAbort,
+    StalledAbort,
+    OffsetFetchNotRetried,
 }
 
 impl Cause {
@@ -126,6 +130,28 @@ impl Cause {
                 "aiokafka-commits-after-failed-send",
                 "a known defect of aiokafka 0.14.0, which commits a transaction although one of its sends has failed. \
                  Await the future that each send() returns, or use send_and_wait(), inside the transaction.",
+            ),
+            Self::TornSend => (
+                "kafkajs-torn-send",
+                "a known defect of KafkaJS 2.2.4, whose send() resolves without the records of a partition that has \
+                 moved to the leader of another. Check that the result has every partition of the batch, and \
+                 otherwise abort or exit.",
+            ),
+            Self::FatalAbort => (
+                "librdkafka-fatal-abort",
+                "a known defect of librdkafka, which does not retry a failed AddPartitionsToTxn during an abort, and \
+                 then gets a fatal INVALID_TXN_STATE. Call flush() before you abort.",
+            ),
+            Self::StalledAbort => (
+                "librdkafka-stalled-abort",
+                "a known defect of librdkafka, whose abort waits for a rejected batch that it never sends again, until \
+                 the message times out. Call flush() before you abort.",
+            ),
+            Self::OffsetFetchNotRetried => (
+                "librdkafka-offset-fetch-not-retried",
+                "a known defect of librdkafka, which never fetches its partitions if the group's coordinator moves \
+                 before OffsetFetch. It reports NOT_COORDINATOR once, as the error of a polled message. Exit then, \
+                 or assign the partitions again.",
             ),
             Self::RebootstrapHang => (
                 "librdkafka-rebootstrap",

@@ -1,9 +1,10 @@
-//! Explains a violation. The evidence states only what the traffic and the logs of the run show. A
+//! Explains a violation, or the exit of a service that has recovered. The evidence states only what the traffic and the logs of the run show. A
 //! cause is named only if the evidence has its pattern.
 
 mod cause;
 mod duplicates;
 mod losses;
+mod moves;
 
 use std::collections::BTreeSet;
 
@@ -54,8 +55,11 @@ pub(super) fn diagnose(plan: &RehearsalPlan, faults: &[Fault], result: &RunResul
             run.explain_repeated_request()
         }
         RunOutcome::CheckFailed(..) => run.explain_failed_check(),
-        RunOutcome::Hung(_) => run.explain_hang(),
-        RunOutcome::Failed(_) | RunOutcome::Passed => None,
+        RunOutcome::Hung(_) => run
+            .explain_hang()
+            .or_else(|| run.explain_idle_consumer())
+            .or_else(|| run.explain_client_failure()),
+        RunOutcome::Failed(_) | RunOutcome::Passed => run.explain_client_failure(),
     };
     Diagnosis { evidence: run.evidence, cause }
 }
@@ -88,7 +92,7 @@ impl<'a> Examination<'a> {
 
     fn explain_mismatch(&mut self, first: &Mismatch, all: &[Mismatch]) -> Option<Cause> {
         // A reused sequence loses one record and duplicates another, and the loss shows the cause.
-        let mut cause = self.explain_reused_sequence();
+        let mut cause = self.explain_reused_sequence().or_else(|| self.explain_torn_send());
         // Reading aborted input adds output, so it cannot explain a run that only lost records.
         let has_only_losses = all.iter().all(|mismatch| mismatch.kind() == "missing");
         if cause.is_none() && !has_only_losses {
@@ -219,7 +223,10 @@ impl<'a> Examination<'a> {
 
     /// The check command is opaque, so the cause follows from where the process was stopped.
     fn explain_failed_check(&mut self) -> Option<Cause> {
-        let cause = self.explain_reused_sequence().or_else(|| self.explain_abandoned_send());
+        let cause = self
+            .explain_reused_sequence()
+            .or_else(|| self.explain_torn_send())
+            .or_else(|| self.explain_abandoned_send());
         if cause.is_some() {
             return cause;
         }
@@ -289,7 +296,7 @@ impl<'a> Examination<'a> {
             .collect();
         let software = affected.first()?;
         self.evidence.push(format!(
-            "the client is {software}, and process {process} bootstrapped again after it had lost its connection to the only broker"
+            "the client is {software}, and process {process} bootstrapped again after it had lost its connections"
         ));
         Some(Cause::RebootstrapHang)
     }
@@ -350,7 +357,7 @@ mod tests {
                     id: Some("t".to_owned()),
                     group: None,
                 };
-                tap.on_request(at_us, &info, &request);
+                tap.on_request(at_us, &info, &[], &request);
             };
             let init = kafka::InitProducerIdRequestData::default()
                 .with_transactional_id(Some("t".to_owned().into()));

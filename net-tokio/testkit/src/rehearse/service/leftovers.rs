@@ -1,21 +1,17 @@
 //! Waits for the sessions and transactions that a killed process has left behind.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use kacrab_protocol::generated::ListTransactionsRequestData;
 use tokio::time::Instant;
-use verdict_client::{Client, ClientError, check, unexpected};
-use verdict_core::wire::{Request, Response};
+use verdict_client::ClientError;
 
 use super::Service;
 use super::faults::{FaultState, OngoingFault};
 use crate::fault_injection::group_members;
 use crate::rehearse::process::ProcessNumber;
-use crate::topics::INJECTOR_CLIENT_ID;
+use crate::topics::KitClient;
 
-const LIST_TRANSACTIONS_VERSION: i16 = 0;
 /// The time between two checks, each of which sends several requests.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -60,7 +56,8 @@ impl Service<'_> {
                 return Ok(true);
             }
         }
-        let ongoing = ongoing_transactions(broker.address()).await?;
+        let ongoing =
+            KitClient::connect(broker.address()).await?.transactions(&["Ongoing"]).await?;
         Ok(broker.traffic().unfinished_transactions(process).iter().any(|id| ongoing.contains(id)))
     }
 
@@ -74,14 +71,4 @@ impl Service<'_> {
         }
         members
     }
-}
-
-async fn ongoing_transactions(broker: SocketAddr) -> Result<BTreeSet<String>, ClientError> {
-    let mut client = Client::connect(&broker.to_string(), INJECTOR_CLIENT_ID).await?;
-    let data = ListTransactionsRequestData::default()
-        .with_state_filters(vec!["Ongoing".to_owned().into()]);
-    let response = client.call(LIST_TRANSACTIONS_VERSION, &Request::ListTransactions(data)).await?;
-    let Response::ListTransactions(listed) = &response else { return Err(unexpected(&response)) };
-    check(listed.error_code)?;
-    Ok(listed.transaction_states.iter().map(|it| it.transactional_id.to_string()).collect())
 }

@@ -184,6 +184,9 @@ pub(super) struct Traffic {
     by_request: BTreeMap<RequestKey, usize>,
     /// The process that sent each request.
     pub(super) senders: BTreeMap<RequestKey, ProcessNumber>,
+    /// Whether there are several brokers, and (next field) the partitions that each request then lists.
+    pub(super) is_cluster: bool,
+    pub(super) partitions: BTreeMap<RequestKey, Vec<TopicPartition>>,
     /// The requests at which no fault can fire.
     pub(super) exempt: BTreeSet<RequestKey>,
     pub(super) processes: BTreeMap<ProcessNumber, ProcessTraffic>,
@@ -228,6 +231,10 @@ impl Traffic {
 
     pub(super) fn write_index(&self, request: &RequestInfo) -> Option<usize> {
         self.by_request.get(&key_of(request)).copied()
+    }
+
+    pub(super) fn partitions_of(&self, request: &RequestInfo) -> &[TopicPartition] {
+        self.partitions.get(&key_of(request)).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn write_of(&self, request: &RequestInfo) -> Option<&Write> {

@@ -121,8 +121,17 @@ impl TrafficObserver for TrafficTap {
         }))
     }
 
-    fn on_request(&self, at_us: u64, info: &RequestInfo, request: &Request) -> RequestTreatment {
+    fn on_request(
+        &self,
+        at_us: u64,
+        info: &RequestInfo,
+        partitions: &[TopicPartition],
+        request: &Request,
+    ) -> RequestTreatment {
         let mut traffic = self.traffic();
+        if traffic.is_cluster && !partitions.is_empty() {
+            traffic.partitions.insert(key_of(info), partitions.to_vec());
+        }
         let treatment = match traffic.connections.get(&info.connection).copied() {
             Some(connection) => traffic.add_request(at_us, connection.process, info, request),
             // Only the program's connections are subject to faults.

@@ -3,12 +3,16 @@
 //! A real client has other names and timeouts than its design. A translated fault therefore applies to any
 //! client, and where possible lasts until it has had its effect.
 
+mod roles;
+
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
+use verdict_core::types::TopicPartition;
 use verdict_faults::{Fault as Kind, Message, Tool};
 
-use crate::fault_injection::{BadFault, Fault};
+use self::roles::Roles;
+use crate::fault_injection::{BROKERS_MAX, BadFault, Fault};
 
 /// The code that controls the processes of the service.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,8 +22,29 @@ pub(crate) enum Supervisor {
     Test,
 }
 
+/// A counterexample in the terms of a real service.
+#[derive(Debug)]
+pub(crate) struct Translation {
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) brokers: usize,
+}
+
+#[derive(Deserialize)]
+struct Cluster {
+    brokers: Option<usize>,
+}
+
+#[derive(Deserialize)]
+struct Topic {
+    name: String,
+    partitions: Option<u8>,
+}
+
 #[derive(Deserialize)]
 struct Scenario {
+    cluster: Option<Cluster>,
+    #[serde(default)]
+    topic: Vec<Topic>,
     #[serde(default)]
     service: Vec<Service>,
     #[serde(default)]
@@ -29,6 +54,9 @@ struct Scenario {
 #[derive(Deserialize)]
 struct Service {
     name: String,
+    group: Option<String>,
+    #[serde(default)]
+    reads: Vec<String>,
     #[serde(default)]
     writes: Vec<String>,
 }
@@ -47,6 +75,7 @@ struct Trigger {
     request: Option<String>,
     response: Option<String>,
     client: Option<toml::Value>,
+    partition: Option<toml::Value>,
     nth: Option<u64>,
 }
 
@@ -55,6 +84,7 @@ struct Point<'a> {
     message: Message,
     api: &'a str,
     nth: u64,
+    partition: Option<&'a str>,
     service: Option<&'a Service>,
 }
 
@@ -64,7 +94,7 @@ pub(crate) fn is_scenario(file: &toml::Table) -> bool {
 }
 
 /// Returns the faults for a real service, or the reason why one of them has no equivalent.
-pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Vec<Fault>, BadFault> {
+pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Translation, BadFault> {
     let scenario: Scenario = toml::from_str(text).map_err(|error| BadFault(error.to_string()))?;
     let mut faults = Vec::new();
     let mut services = BTreeSet::new();
@@ -83,10 +113,11 @@ pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Vec<Fault>
             .point(fault)
             .ok_or_else(|| unsupported("its trigger is not a client's message"))?;
         services.extend(point.service.map(|service| service.name.as_str()));
-        faults.push(
-            equivalent(fault, &point, supervisor)
-                .ok_or_else(|| unsupported("only the simulator has this fault"))?,
-        );
+        let roles = Roles { scenario: &scenario, point: &point };
+        let mut translated = equivalent(fault, &roles, supervisor)
+            .ok_or_else(|| unsupported("only the simulator has this fault"))?;
+        translated.at.partition = roles.trigger_partition();
+        faults.push(translated);
     }
     if services.len() > 1 {
         let names = Vec::from_iter(services).join(", ");
@@ -99,10 +130,23 @@ pub(crate) fn translate(text: &str, supervisor: Supervisor) -> Result<Vec<Fault>
             "the scenario has no [[fault]]; use the .found.toml file of a search".to_owned(),
         ));
     }
-    Ok(faults)
+    Ok(Translation { faults, brokers: scenario.brokers() })
 }
 
 impl Scenario {
+    fn brokers(&self) -> usize {
+        self.cluster.as_ref().and_then(|cluster| cluster.brokers).unwrap_or(1).clamp(1, BROKERS_MAX)
+    }
+
+    /// Returns the partitions in the order in which the simulator numbers them.
+    fn partitions(&self) -> Vec<TopicPartition> {
+        let of_topic = |topic: &Topic| -> Vec<_> {
+            let indices = 0..topic.partitions.map_or(1, i32::from);
+            indices.map(|index| TopicPartition::new(&*topic.name, index)).collect()
+        };
+        self.topic.iter().flat_map(of_topic).collect()
+    }
+
     /// Returns the number of the response to the nth request of an API. Held and lost requests get none.
     fn response_number(&self, api: &str, nth: u64) -> u64 {
         let is_unanswered = |fault: &&SimulatedFault| {
@@ -137,13 +181,21 @@ impl Scenario {
         let client = trigger.client.as_ref().and_then(toml::Value::as_str).unwrap_or_default();
         let services = self.service.iter().filter(|service| client.starts_with(&service.name));
         let service = services.max_by_key(|service| service.name.len());
+        let service = service.or(self.service.first().filter(|_| self.service.len() == 1));
         if is_fetch(api) {
             // A real consumer fetches ahead, so only its first write shows that it processes a record.
             let commit = if api == "Fetch" { "OffsetCommit" } else { "ShareAcknowledge" };
             let api = if service?.writes.is_empty() { commit } else { "Produce" };
-            return Some(Point { message: Message::Request, api, nth: 1, service });
+            return Some(Point {
+                message: Message::Request,
+                api,
+                nth: 1,
+                partition: None,
+                service,
+            });
         }
-        (!api.starts_with("peer ")).then_some(Point { message, api, nth, service })
+        let partition = trigger.partition.as_ref().and_then(toml::Value::as_str);
+        (!api.starts_with("peer ")).then_some(Point { message, api, nth, partition, service })
     }
 }
 
@@ -151,13 +203,16 @@ fn is_fetch(api: &str) -> bool {
     matches!(api, "Fetch" | "ShareFetch")
 }
 
-fn equivalent(fault: &SimulatedFault, point: &Point<'_>, supervisor: Supervisor) -> Option<Fault> {
+fn equivalent(fault: &SimulatedFault, roles: &Roles<'_>, supervisor: Supervisor) -> Option<Fault> {
+    let point = roles.point;
     let is_request = point.message == Message::Request;
     let message = if fault.at.request.is_some() { Message::Request } else { Message::Response };
     let spelled = Tool::Scenario.resolve(&fault.action, Some(message)).ok()?;
     let last_argument = spelled.arguments.rsplit(' ').next();
     let ms = last_argument.filter(|word| word.parse::<u64>().is_ok()).unwrap_or_default();
     let hang = if is_request { Kind::HangRequest } else { Kind::HangResponse };
+    let at = if is_request { Fault::at_request } else { Fault::at_response };
+    let outage = format!("{} {ms}", roles.broker(spelled.arguments));
     let (kind, argument) = match (spelled.fault, supervisor) {
         (Kind::CrashClient, Supervisor::Rehearsal) => (Kind::CrashClient, ""),
         (Kind::PauseClient | Kind::SlowBatch | Kind::Zombie, Supervisor::Rehearsal) => {
@@ -175,7 +230,14 @@ fn equivalent(fault: &SimulatedFault, point: &Point<'_>, supervisor: Supervisor)
         (Kind::DelayResponse, _) => (Kind::DelayResponse, ms),
         (Kind::HoldRequest, _) => (Kind::HoldRequest, ""),
         (Kind::ReleaseRequest, _) => (Kind::ReleaseRequest, spelled.arguments),
-        (Kind::CrashBroker | Kind::PowerOff | Kind::KillBroker, _) => (Kind::CrashBroker, ms),
+        (Kind::CrashBroker | Kind::PowerOff | Kind::KillBroker, _) => {
+            (Kind::CrashBroker, outage.trim())
+        }
+        (Kind::Shutdown, _) => (Kind::Shutdown, outage.trim()),
+        (kind @ (Kind::MoveLeader | Kind::MoveCoordinator), _) => {
+            let action = roles.move_action(kind == Kind::MoveLeader, spelled.arguments)?;
+            return Some(at(point.api, &action).nth(point.nth));
+        }
         // No client retries this error, so it reaches the application's handler for a failed batch.
         (Kind::FailBatch, _) if point.api == "Produce" || !point.service?.writes.is_empty() => {
             return Some(Fault::at_request("Produce", "reject MESSAGE_TOO_LARGE").nth(point.nth));
@@ -183,7 +245,6 @@ fn equivalent(fault: &SimulatedFault, point: &Point<'_>, supervisor: Supervisor)
         _ => return None,
     };
     let action = format!("{} {argument}", kind.name());
-    let at = if is_request { Fault::at_request } else { Fault::at_response };
     Some(at(point.api, action.trim_end()).nth(point.nth))
 }
 
@@ -203,6 +264,7 @@ mod tests {
                 crate::rehearse::Schedule::read(&path).unwrap();
                 translate(&text, Supervisor::Test)
                     .unwrap()
+                    .faults
                     .iter()
                     .for_each(|fault| fault.check().unwrap());
                 translated += 1;
@@ -216,7 +278,7 @@ mod tests {
         let text = "[[fault]]\nat = { request = 'Produce' }\ndo = 'hold-request'\n[[fault]]\n\
                     after = { request = 'Produce', nth = 3 }\nat = { disk = 'WriteSync' }\ndo = 'release-request 1'";
         assert_eq!(
-            translate(text, Supervisor::Test).unwrap(),
+            translate(text, Supervisor::Test).unwrap().faults,
             [
                 Fault::at_request("Produce", "hold-request"),
                 Fault::at_response("Produce", "release-request 1").nth(2)
@@ -229,7 +291,7 @@ mod tests {
         let text = "[[fault]]\nat = { response = 'Produce' }\ndo = 'zombie s 13200'\n[[fault]]\n\
                     at = { step = 'assignment' }\ndo = 'shift-assignment 1'";
         assert_eq!(
-            translate(text, Supervisor::Rehearsal).unwrap(),
+            translate(text, Supervisor::Rehearsal).unwrap().faults,
             [Fault::at_response("Produce", "zombie")]
         );
     }
@@ -238,9 +300,33 @@ mod tests {
     fn stalled_write_becomes_a_response_that_never_arrives() {
         let text = "[[fault]]\nafter = { request = 'EndTxn', nth = 2 }\nat = { disk = 'WriteSync' }\ndo = 'stall 2100'";
         assert_eq!(
-            translate(text, Supervisor::Test).unwrap(),
+            translate(text, Supervisor::Test).unwrap().faults,
             [Fault::at_response("EndTxn", "hang-response").nth(2)]
         );
+    }
+
+    #[test]
+    fn faults_of_a_cluster_name_the_roles_of_the_real_service() {
+        let design = "cluster = { brokers = 3 }\n[[topic]]\nname = 'in'\n[[topic]]\nname = 'out'\n\
+                      [[service]]\nname = 's'\nreads = ['in']\nwrites = ['out']\n";
+        for (api, simulated, real) in [
+            ("Produce", "move-leader out-0 b2", "move-leader produced:*"),
+            ("InitProducerId", "move-leader records 1 b2 late 5", "move-leader out-0"),
+            ("EndTxn", "move-leader transactions 0 b0", "move-coordinator transaction:*"),
+            (
+                "EndTxn",
+                "move-coordinator s leader(in)",
+                "move-coordinator group:* leader(fetched:*)",
+            ),
+            ("EndTxn", "shutdown coordinator(s-1)", "shutdown coordinator(transaction:*)"),
+            ("EndTxn", "crash-broker b2 2000", "crash-broker 2000"),
+            ("EndTxn", "crash-broker b1", "crash-broker leader(produced:*)"),
+        ] {
+            let text =
+                format!("{design}[[fault]]\nat = {{ request = '{api}' }}\ndo = '{simulated}'");
+            let Translation { faults, brokers } = translate(&text, Supervisor::Test).unwrap();
+            assert_eq!((faults, brokers), (vec![Fault::at_request(api, real)], 3));
+        }
     }
 
     #[test]
@@ -248,7 +334,7 @@ mod tests {
         for (text, reason) in [
             ("", "no [[fault]]"),
             ("[[fault]]\nat = { ms = 5 }\ndo = 'crash-broker'", "not a client's message"),
-            ("[[fault]]\nat = { request = 'EndTxn' }\ndo = 'shutdown'", "only the simulator"),
+            ("[[fault]]\nat = { request = 'EndTxn' }\ndo = 'cut-bucket 5'", "only the simulator"),
         ] {
             assert!(
                 translate(text, Supervisor::Rehearsal).unwrap_err().0.contains(reason),

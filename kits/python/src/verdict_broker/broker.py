@@ -18,7 +18,7 @@ from .request_filter import RequestFilter
 
 
 class VerdictBroker(AbstractContextManager["VerdictBroker"]):
-    """A dedicated Kafka broker that starts empty. All durations are in seconds."""
+    """A dedicated Kafka broker, or cluster of brokers, that starts empty. All durations are in seconds."""
 
     def __init__(self, control: str, process: Process | None = None) -> None:
         """Connects to a running broker. `control` is the URL of its control API."""
@@ -31,9 +31,12 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         self._faults: list[Fault] = []
 
     @classmethod
-    def start(cls, settings: Mapping[str, str] | None = None) -> VerdictBroker:
-        """Starts a broker with the given Kafka properties. Use it as a context manager, or call `stop()`."""
-        process = Process(settings or {})
+    def start(cls, settings: Mapping[str, str] | None = None, *, brokers: int = 1) -> VerdictBroker:
+        """Starts a broker with the given Kafka properties. Use it as a context manager, or call `stop()`.
+
+        With 2 to 9 `brokers`, starts a cluster of the brokers b0, b1, … behind one bootstrap address.
+        """
+        process = Process(settings or {}, brokers)
         return cls(process.control, process)
 
     def create_topic(self, name: str, partitions: int = 1, config: Mapping[str, str] | None = None) -> None:
@@ -90,15 +93,24 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         return self._faults[-1]
 
     def inject_counterexample(self, path: str | os.PathLike[str]) -> list[Fault]:
-        """Injects the faults of a `.found.toml` file. If one crashes the service, kill it when that fault has fired."""
+        """Injects the faults of a `.found.toml` file. If one crashes the service, kill it when that fault has fired.
+
+        Raises `VerdictError` if the design has several brokers and this cluster has another number.
+        """
         with open(path, encoding="utf-8") as file:
-            faults = self._control.post("/counterexample", {"scenario": file.read()})["faults"]
-        return [self.inject(fault["do"], nth=fault["nth"], **fault["at"]) for fault in faults]
+            counterexample = self._control.post("/counterexample", {"scenario": file.read()})
+        needed, running = counterexample["brokers"], self._control.get("/broker")["brokers"]
+        if needed not in (1, running):
+            raise VerdictError(
+                f"{os.fspath(path)} needs a cluster of {needed} brokers, but this test has {running}. Define a "
+                f"`verdict_brokers` fixture that returns {needed}, or call VerdictBroker.start(brokers={needed})."
+            )
+        return [self.inject(fault["do"], nth=fault["nth"], **fault["at"]) for fault in counterexample["faults"]]
 
     def check_faults(self) -> None:
         """Reports the faults that are not optional and have not fired. The fixture and `stop()` call it."""
         faults, self._faults = self._faults, []
-        unfired = [f"{fault} {problem}" for fault in faults if not fault.is_optional and (problem := _problem(fault))]
+        unfired = [f"{fault} {problem}" for fault in faults if not fault.is_optional and (problem := fault._problem())]
         if not unfired:
             return
         message = f"{'; '.join(unfired)}. Correct the trigger, or call optional() on the fault."
@@ -115,11 +127,11 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         self._control.post("/continue")
 
     def crash(self, down: float = 0.05) -> None:
-        """Simulates a power failure of `down` seconds. Returns when the broker is ready again, on the same port."""
+        """Simulates a power failure of all brokers for `down` seconds. Returns when they are ready, on the same port."""
         self._control.post("/crash", {"down_ms": _ms(down)})
 
     def restart(self) -> None:
-        """Shuts the broker down cleanly and starts it. Returns when it is ready again, on the same port."""
+        """Shuts all brokers down cleanly and starts them. Returns when they are ready again, on the same port."""
         self._control.post("/restart")
 
     def advance(self, *, seconds: float = 0.0, minutes: float = 0.0) -> None:
@@ -129,6 +141,14 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
     def remove_members(self, group: str) -> None:
         """Removes all members of a consumer group. They lose their partitions immediately."""
         self._control.post(f"/groups/{quote(group, safe='')}/remove")
+
+    def roles(self) -> dict[str, int]:
+        """Returns the broker number of each leader and coordinator. The result is empty for a single broker.
+
+        The keys have the forms "leader(orders-0)", "coordinator(transaction:ID)" and "coordinator(group:ID)".
+        """
+        roles: dict[str, int] = self._control.get("/broker")["roles"]
+        return roles
 
     def events(self) -> list[Event]:
         """Returns the broker's events so far, oldest first."""
@@ -165,14 +185,6 @@ class VerdictBroker(AbstractContextManager["VerdictBroker"]):
         if error_type is not None:
             self.ignore_faults()
         self.stop()
-
-
-def _problem(fault: Fault) -> str | None:
-    try:
-        return None if fault.fired else "never fired"
-    except VerdictError as error:
-        # The broker rejects the request if the fault was removed through the control API.
-        return "cannot be checked, because the broker does not respond" if error.__cause__ else None
 
 
 def _ms(seconds: float) -> int:

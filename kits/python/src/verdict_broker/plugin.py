@@ -20,10 +20,21 @@ def verdict_settings() -> dict[str, str]:
 
 
 @pytest.fixture
-def verdict(request: pytest.FixtureRequest, verdict_settings: dict[str, str]) -> Iterator[VerdictBroker]:
+def verdict_brokers() -> int:
+    """The number of brokers for the `verdict` fixture. Override or parametrize this fixture to test on a cluster."""
+    return 1
+
+
+@pytest.fixture
+def verdict(
+    request: pytest.FixtureRequest, verdict_settings: dict[str, str], verdict_brokers: int
+) -> Iterator[VerdictBroker]:
     """A dedicated Kafka broker for the test. Under `verdict rehearse`, the broker that the command started."""
     control_url = os.environ.get("VERDICT_CONTROL")
-    with VerdictBroker(control_url) if control_url else VerdictBroker.start(verdict_settings) as broker:
+    broker = (
+        VerdictBroker(control_url) if control_url else VerdictBroker.start(verdict_settings, brokers=verdict_brokers)
+    )
+    with broker:
         request.node.stash[_BROKER] = broker
         yield broker
 

@@ -16,12 +16,14 @@ STOP_S = 10
 class Process:
     """A `verdict serve` process with the control API enabled. It uses free ports and persists no data."""
 
-    def __init__(self, settings: Mapping[str, str]) -> None:
-        """Starts the broker and waits until it is ready."""
+    def __init__(self, settings: Mapping[str, str], brokers: int) -> None:
+        """Starts the brokers and waits until they are ready."""
         self._log = tempfile.TemporaryFile("w+", errors="replace")  # noqa: SIM115
         command = [program.find(), "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0"]
         # The pipe closes when this process exits for any reason, which stops the broker.
         command.append("--until-stdin-closes")
+        if brokers != 1:
+            command += ["--brokers", str(brokers)]
         for name, value in settings.items():
             command += ["-o", f"{name}={value}"]
         self._process = subprocess.Popen(

@@ -10,6 +10,8 @@ class RequestFilter(TypedDict, total=False):
     """The `client.id`."""
     transactional_id: str
     group: str
+    partition: str
+    """A partition in the request, such as "orders-0". For Produce, Fetch, ListOffsets, ShareFetch, ShareAcknowledge."""
     nth: int
     """Selects the nth matching request: 3 skips the first two."""
     after: str

@@ -26,10 +26,13 @@ final class BrokerProcess implements AutoCloseable {
     private final Path log;
     private volatile boolean started;
 
-    BrokerProcess(Map<String, String> settings) {
+    BrokerProcess(int brokers, Map<String, String> settings) {
         List<String> command = new ArrayList<>(List.of(BrokerBinary.find().toString(), "serve", "--ephemeral"));
         // The stdin pipe closes when this JVM exits for any reason, which stops the broker.
         command.addAll(List.of("--listen", "127.0.0.1:0", "--control", "127.0.0.1:0", "--until-stdin-closes"));
+        if (brokers != 1) {
+            command.addAll(List.of("--brokers", Integer.toString(brokers)));
+        }
         settings.forEach((name, value) -> command.addAll(List.of("-o", name + "=" + value)));
         try {
             log = Files.createTempFile("verdict", ".log");

@@ -21,7 +21,7 @@ public final class Fault {
 
     /** Returns whether the fault has fired. */
     public boolean fired() {
-        return firedWithin(Duration.ZERO);
+        return status(Duration.ZERO).fired();
     }
 
     /** Blocks until the fault fires. Fails the test after ten seconds. */
@@ -31,9 +31,10 @@ public final class Fault {
 
     /** Blocks until the fault fires. After the timeout, fails the test with the broker's recent events. */
     public void await(Duration timeout) {
-        if (!firedWithin(timeout)) {
+        Status status = status(timeout);
+        if (!status.fired()) {
             String recent = Events.table(Events.read(control, REPORTED_EVENTS));
-            throw new AssertionError(this + " did not fire. Recent broker events:\n" + recent);
+            throw new AssertionError(this + " did not fire" + status.detail() + ". Recent broker events:\n" + recent);
         }
     }
 
@@ -51,8 +52,12 @@ public final class Fault {
 
     /** Returns what is wrong with a fault that must have fired. */
     Optional<String> problem() {
+        if (optional) {
+            return Optional.empty();
+        }
         try {
-            return optional || fired() ? Optional.empty() : Optional.of(this + " never fired");
+            Status status = status(Duration.ZERO);
+            return status.fired() ? Optional.empty() : Optional.of(this + " never fired" + status.detail());
         } catch (VerdictException error) {
             // The broker rejects the request if the fault was removed through the control API.
             return Optional.ofNullable(error.getCause())
@@ -65,8 +70,16 @@ public final class Fault {
         return "fault " + Json.write(spec);
     }
 
-    private boolean firedWithin(Duration timeout) {
-        Object status = control.get(path + "?wait_ms=" + timeout.toMillis(), timeout);
-        return Json.object(status).get("fired").equals(true);
+    /** Returns the status when the fault has fired or the timeout has expired. */
+    private Status status(Duration timeout) {
+        Map<String, Object> status = Json.object(control.get(path + "?wait_ms=" + timeout.toMillis(), timeout));
+        return new Status(status.get("fired").equals(true), (String) status.get("reason"));
+    }
+
+    /** {@code reason} is null unless the fault could not be applied at its trigger. */
+    private record Status(boolean fired, String reason) {
+        String detail() {
+            return reason == null ? "" : ": " + reason;
+        }
     }
 }

@@ -33,6 +33,14 @@ public final class RequestFilter {
         return with("group", id);
     }
 
+    /**
+     * Matches only requests for this partition, such as {@code "orders-0"}. The API must be Produce, Fetch,
+     * ListOffsets, ShareFetch or ShareAcknowledge.
+     */
+    public RequestFilter partition(String topicPartition) {
+        return with("partition", topicPartition);
+    }
+
     /** Selects the nth matching request instead of the first: 3 skips two requests. */
     public RequestFilter nth(int number) {
         return new RequestFilter(fields, number);

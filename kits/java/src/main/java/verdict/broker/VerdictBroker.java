@@ -7,8 +7,9 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 
-/** A dedicated Kafka broker that starts empty, with methods to inject faults. */
+/** A dedicated Kafka broker, or cluster of brokers, that starts empty, with methods to inject faults. */
 public final class VerdictBroker implements AutoCloseable {
     private static final int MAX_EVENTS = 500_000;
 
@@ -38,7 +39,17 @@ public final class VerdictBroker implements AutoCloseable {
 
     /** Starts a broker with the given Kafka properties. */
     public static VerdictBroker start(Map<String, String> settings) {
-        BrokerProcess process = new BrokerProcess(settings);
+        return startCluster(1, settings);
+    }
+
+    /** Starts 1 to 9 brokers, b0, b1, …, behind one bootstrap address. {@link VerdictCluster} does this for tests. */
+    public static VerdictBroker startCluster(int brokers) {
+        return startCluster(brokers, Map.of());
+    }
+
+    /** Starts a cluster whose brokers have the given Kafka properties. */
+    public static VerdictBroker startCluster(int brokers, Map<String, String> settings) {
+        BrokerProcess process = new BrokerProcess(brokers, settings);
         return new VerdictBroker(process.control, process);
     }
 
@@ -177,17 +188,17 @@ public final class VerdictBroker implements AutoCloseable {
         control.post("/continue", null);
     }
 
-    /** Simulates a power failure. Returns when the broker is ready again, on the same port. */
+    /** Simulates a power failure of all brokers. Returns when they are ready again, on the same port. */
     public void crash() {
         crash(Duration.ofMillis(50));
     }
 
-    /** Simulates a power failure of the given duration. Returns when the broker is ready again, on the same port. */
+    /** Simulates a power failure of the given duration. Returns when all brokers are ready again, on the same port. */
     public void crash(Duration down) {
         control.post("/crash", Map.of("down_ms", down.toMillis()));
     }
 
-    /** Shuts the broker down cleanly and starts it. Returns when it is ready again, on the same port. */
+    /** Shuts all brokers down cleanly and starts them. Returns when they are ready again, on the same port. */
     public void restart() {
         control.post("/restart", null);
     }
@@ -200,6 +211,17 @@ public final class VerdictBroker implements AutoCloseable {
     /** Removes all members of a consumer group. They lose their partitions immediately. */
     public void removeMembers(String group) {
         control.post("/groups/" + encode(group) + "/remove", null);
+    }
+
+    /**
+     * Returns the broker number of each leader and coordinator, or an empty map for a single broker. The keys have the
+     * forms {@code leader(orders-0)}, {@code coordinator(transaction:ID)} and {@code coordinator(group:ID)}.
+     */
+    public Map<String, Integer> roles() {
+        Map<String, Object> state = Json.object(control.get("/broker", Duration.ZERO));
+        Map<String, Integer> roles = new TreeMap<>();
+        Json.object(state.get("roles")).forEach((role, broker) -> roles.put(role, ((Number) broker).intValue()));
+        return roles;
     }
 
     /** Returns the broker's events so far, oldest first. Each has {@code at_us}, {@code event} and its own fields. */

@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -29,7 +30,8 @@ const (
 	requestTimeout = 60 * time.Second
 )
 
-// Broker is a dedicated Kafka broker that starts empty. If it rejects a control request, the test fails immediately.
+// Broker is a dedicated Kafka broker, or cluster of brokers, that starts empty. If it rejects a control request, the
+// test fails immediately.
 type Broker struct {
 	// BootstrapServers is the address that clients connect to.
 	BootstrapServers string
@@ -49,6 +51,8 @@ type RequestFilter struct {
 	TransactionalID string
 	Group           string
 	Nth             int
+	// Partition, such as "orders-0", applies to Produce, Fetch, ListOffsets, ShareFetch and ShareAcknowledge.
+	Partition string
 }
 
 // Fault is an injected fault. It fires once, when its trigger matches.
@@ -59,8 +63,14 @@ type Fault struct {
 	optional bool
 }
 
+// faultStatus is the state of a fault. Reason is empty unless the fault could not be applied at its trigger.
+type faultStatus struct {
+	Fired  bool
+	Reason string
+}
+
 // Event is a broker event: "at_us", "event" ("request", "response", "fault", "crashed", …) and event-specific
-// fields.
+// fields. In a cluster, "broker" is the number of the broker that the event concerns.
 type Event map[string]any
 
 // Record is a record in a topic. A nil Key is a null key, and a nil Value is a tombstone.
@@ -91,10 +101,16 @@ func StringRecord(key, value string) Record {
 // Under `verdict rehearse`, Start connects to the broker that the command started.
 func Start(t testing.TB, settings ...string) *Broker {
 	t.Helper()
+	return StartCluster(t, 1, settings...)
+}
+
+// StartCluster is like Start, but starts 1 to 9 brokers, named b0, b1, …, behind one bootstrap address.
+func StartCluster(t testing.TB, brokers int, settings ...string) *Broker {
+	t.Helper()
 	broker := &Broker{t: t, control: os.Getenv("VERDICT_CONTROL")}
 	broker.StrictFaults = os.Getenv("VERDICT_STRICT_FAULTS") != "0"
 	if broker.control == "" {
-		broker.control = serve(t, settings)
+		broker.control = serve(t, brokers, settings)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -110,13 +126,16 @@ func Start(t testing.TB, settings ...string) *Broker {
 }
 
 // serve starts the broker process and returns the URL of its control API.
-func serve(t testing.TB, settings []string) string {
+func serve(t testing.TB, brokers int, settings []string) string {
 	t.Helper()
 	binary := os.Getenv("VERDICT_BINARY")
 	if binary == "" {
 		binary = "verdict"
 	}
 	command := exec.Command(binary, "serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0")
+	if brokers != 1 {
+		command.Args = append(command.Args, "--brokers", strconv.Itoa(brokers))
+	}
 	for _, setting := range settings {
 		command.Args = append(command.Args, "-o", setting)
 	}
@@ -240,8 +259,12 @@ func (b *Broker) HoldAt(mark string) *Fault {
 }
 
 // Inject injects any fault that the control API supports, such as "disk-full" at {"disk": "WriteSync"}.
+// If at is nil or empty, the fault has no trigger and is applied immediately.
 func (b *Broker) Inject(action string, at map[string]any, nth int) *Fault {
 	b.t.Helper()
+	if at == nil {
+		at = map[string]any{}
+	}
 	fault := &Fault{broker: b, spec: map[string]any{"at": at, "nth": max(nth, 1), "do": action}}
 	var status struct{ Fault int }
 	b.request(http.MethodPost, "/faults", fault.spec, &status)
@@ -262,7 +285,7 @@ func (f *Fault) check() {
 	if f.optional || b.t.Failed() || b.t.Skipped() {
 		return
 	}
-	var status struct{ Fired bool }
+	var status faultStatus
 	body, err := b.send(http.MethodGet, fmt.Sprintf("/faults/%d", f.number), nil, 0)
 	problem := "never fired"
 	if errors.As(err, new(*url.Error)) {
@@ -271,7 +294,8 @@ func (f *Fault) check() {
 		// The broker rejects the request if the fault was removed through the control API.
 		return
 	}
-	message := fmt.Sprintf("fault %v %s. Correct the trigger, or call Optional on the fault.", f.spec, problem)
+	message := fmt.Sprintf("fault %v %s%s. Correct the trigger, or call Optional on the fault.",
+		f.spec, problem, status.detail())
 	if b.StrictFaults {
 		b.t.Errorf("verdict: %s", message)
 	} else {
@@ -285,13 +309,13 @@ func (b *Broker) Resume() {
 	b.request(http.MethodPost, "/continue", nil, nil)
 }
 
-// Crash simulates a power failure of the given duration. It returns when the broker is ready again, on the same port.
+// Crash simulates a power failure of the given duration. It returns when all brokers are ready again, on the same port.
 func (b *Broker) Crash(down time.Duration) {
 	b.t.Helper()
 	b.request(http.MethodPost, "/crash", map[string]any{"down_ms": down.Milliseconds()}, nil)
 }
 
-// Restart shuts the broker down cleanly and starts it. It returns when the broker is ready again, on the same port.
+// Restart shuts all brokers down cleanly and starts them. It returns when they are ready again, on the same port.
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.request(http.MethodPost, "/restart", nil, nil)
@@ -307,6 +331,15 @@ func (b *Broker) Advance(by time.Duration) {
 func (b *Broker) RemoveMembers(group string) {
 	b.t.Helper()
 	b.request(http.MethodPost, "/groups/"+url.PathEscape(group)+"/remove", nil, nil)
+}
+
+// Roles returns the broker number of each leader and coordinator, or an empty map for a single broker. The keys have
+// the forms "leader(orders-0)", "coordinator(transaction:ID)" and "coordinator(group:ID)".
+func (b *Broker) Roles() map[string]int {
+	b.t.Helper()
+	var state struct{ Roles map[string]int }
+	b.request(http.MethodGet, "/broker", nil, &state)
+	return state.Roles
 }
 
 // Events returns the broker's events so far, oldest first.
@@ -338,32 +371,42 @@ func (b *Broker) Check(inputTopic, outputTopic string) []string {
 // Fired reports whether the fault has fired.
 func (f *Fault) Fired() bool {
 	f.broker.t.Helper()
-	return f.firedWithin(0)
+	return f.status(0).Fired
 }
 
 // Wait blocks until the fault fires. If the timeout expires first, the test fails immediately.
 func (f *Fault) Wait(timeout time.Duration) {
 	f.broker.t.Helper()
-	if !f.firedWithin(timeout) {
-		f.broker.t.Fatalf("fault did not fire: %v", f.spec)
+	if status := f.status(timeout); !status.Fired {
+		f.broker.t.Fatalf("fault did not fire: %v%s", f.spec, status.detail())
 	}
 }
 
-func (f *Fault) firedWithin(timeout time.Duration) bool {
+// status returns the status when the fault has fired or the timeout has expired.
+func (f *Fault) status(timeout time.Duration) faultStatus {
 	f.broker.t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
-		var status struct{ Fired bool }
+		var status faultStatus
 		wait := min(max(time.Until(deadline), 0), requestTimeout/2)
 		f.broker.request(http.MethodGet, fmt.Sprintf("/faults/%d?wait_ms=%d", f.number, wait.Milliseconds()), nil, &status)
 		if status.Fired || !time.Now().Before(deadline) {
-			return status.Fired
+			return status
 		}
 	}
 }
 
+// detail formats the reason for the end of a message.
+func (s faultStatus) detail() string {
+	if s.Reason == "" {
+		return ""
+	}
+	return ": " + s.Reason
+}
+
 func (r RequestFilter) trigger(direction string) map[string]any {
 	at := map[string]any{direction: r.API}
-	for name, value := range map[string]string{"client": r.Client, "id": r.TransactionalID, "group": r.Group} {
+	filters := map[string]string{"client": r.Client, "id": r.TransactionalID, "group": r.Group, "partition": r.Partition}
+	for name, value := range filters {
 		if value != "" {
 			at[name] = value
 		}
@@ -467,14 +510,23 @@ func (b *Broker) recentEvents(last int) string {
 	if err != nil {
 		return err.Error()
 	}
+	// The events of a cluster have a column for the broker.
+	brokerWidth := 0
+	if slices.ContainsFunc(events, func(event Event) bool { return event["broker"] != nil }) {
+		brokerWidth = 3
+	}
 	var out strings.Builder
 	for _, event := range events {
 		atUS, _ := event["at_us"].(float64)
 		client, _ := event["client"].(string)
 		api, _ := event["api"].(string)
-		fmt.Fprintf(&out, "%12.6f %-9v %-20s %-20s", atUS/1e6, event["event"], client, api)
+		broker := ""
+		if number, found := event["broker"]; found {
+			broker = fmt.Sprintf("b%v", number)
+		}
+		fmt.Fprintf(&out, "%12.6f %-*s%-9v %-20s %-20s", atUS/1e6, brokerWidth, broker, event["event"], client, api)
 		for _, name := range slices.Sorted(maps.Keys(event)) {
-			if !slices.Contains([]string{"number", "at_us", "event", "client", "api"}, name) {
+			if !slices.Contains([]string{"number", "at_us", "broker", "event", "client", "api"}, name) {
 				fmt.Fprintf(&out, " %s=%v", name, event[name])
 			}
 		}

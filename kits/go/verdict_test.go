@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -161,10 +162,12 @@ func connect(t *testing.T, broker *Broker, options ...kgo.Opt) *kgo.Client {
 // recordedTest keeps the errors of a test instead of failing it.
 type recordedTest struct {
 	testing.TB
-	errors int
+	errors []string
 }
 
-func (r *recordedTest) Errorf(string, ...any) { r.errors++ }
+func (r *recordedTest) Errorf(format string, args ...any) {
+	r.errors = append(r.errors, fmt.Sprintf(format, args...))
+}
 
 func TestFaultThatNeverFiredFailsItsTest(t *testing.T) {
 	for _, want := range []struct {
@@ -182,8 +185,8 @@ func TestFaultThatNeverFiredFailsItsTest(t *testing.T) {
 				fault.Optional()
 			}
 		})
-		if recorded.errors != want.errors {
-			t.Errorf("got %d errors, want %+v", recorded.errors, want)
+		if len(recorded.errors) != want.errors {
+			t.Errorf("got the errors %q, want %+v", recorded.errors, want)
 		}
 	}
 }

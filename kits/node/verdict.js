@@ -14,8 +14,15 @@ const START_TIMEOUT_MS = 30_000;
 
 /**
  * Selects the request that a fault applies to: the `nth` one (by default the first) that matches the client.id,
- * transactional.id and group.
- * @typedef {{ client?: string, transactionalId?: string, group?: string, nth?: number }} RequestFilter
+ * transactional.id, group and partition. A partition, such as "orders-0", applies to Produce, Fetch, ListOffsets,
+ * ShareFetch and ShareAcknowledge.
+ * @typedef {{ client?: string, transactionalId?: string, group?: string, partition?: string, nth?: number }} RequestFilter
+ */
+
+/**
+ * `brokers` is the number of brokers, from 1 (the default) to 9. They are named b0, b1, … and have one bootstrap
+ * address. All other entries are Kafka properties.
+ * @typedef {{ brokers?: number, [property: string]: string | number | undefined }} StartOptions
  */
 
 /**
@@ -47,7 +54,7 @@ const START_TIMEOUT_MS = 30_000;
  * @property {number} [offset] Set by `read` and ignored by `produce`.
  */
 
-/** A dedicated Kafka broker that starts empty. All durations are in milliseconds. */
+/** A dedicated Kafka broker, or cluster of brokers, that starts empty. All durations are in milliseconds. */
 export class VerdictBroker {
   #control;
   #process;
@@ -69,11 +76,12 @@ export class VerdictBroker {
   }
 
   /**
-   * Starts a broker. Runs the binary named by VERDICT_BINARY, or `verdict` from PATH.
-   * @param {Record<string, string>} settings Kafka properties
+   * Starts a broker or a cluster. Runs the binary named by VERDICT_BINARY, or `verdict` from PATH.
+   * @param {StartOptions} options
    */
-  static async start(settings = {}) {
+  static async start({ brokers = 1, ...settings } = {}) {
     const serve = ["serve", "--ephemeral", "--listen", "127.0.0.1:0", "--control", "127.0.0.1:0"];
+    if (brokers !== 1) serve.push("--brokers", String(brokers));
     const overrides = Object.entries(settings).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
     // The stdin pipe closes when this process exits for any reason, which stops the broker.
     const child = spawn(process.env.VERDICT_BINARY || "verdict", [...serve, "--until-stdin-closes", ...overrides]);
@@ -88,11 +96,11 @@ export class VerdictBroker {
    * Starts a broker for one `node:test` test, and reports the broker's recent events if the test fails. Under
    * `verdict rehearse`, connects to the broker that the command started.
    * @param {import("node:test").TestContext} test
-   * @param {Record<string, string>} settings Kafka properties
+   * @param {StartOptions} options
    */
-  static async for(test, settings = {}) {
+  static async for(test, options = {}) {
     const controlUrl = process.env.VERDICT_CONTROL;
-    const broker = await (controlUrl ? VerdictBroker.at(controlUrl) : VerdictBroker.start(settings));
+    const broker = await (controlUrl ? VerdictBroker.at(controlUrl) : VerdictBroker.start(options));
     test.after(async () => {
       if (test.error) {
         broker.#required.clear();
@@ -174,26 +182,27 @@ export class VerdictBroker {
   /**
    * Injects any fault that the control API supports, such as `inject("disk-full", { disk: "WriteSync" })`.
    * @param {string} action
-   * @param {Record<string, string | boolean | undefined>} at the trigger
+   * @param {Record<string, string | boolean | undefined>} at the trigger. Without one, the fault is applied immediately.
    * @param {number} nth
    * @returns {Promise<Fault>}
    */
-  async inject(action, at, nth = 1) {
+  async inject(action, at = {}, nth = 1) {
     const spec = { at, nth, do: action };
     const { fault } = await this.#request("POST", "/faults", spec);
-    const firedWithin = async (ms) => (await this.#request("GET", `/faults/${fault}?wait_ms=${ms}`)).fired;
-    const required = { spec, fired: () => firedWithin(0) };
+    const status = (ms = 0) => this.#request("GET", `/faults/${fault}?wait_ms=${ms}`);
+    const required = { spec, status };
     this.#required.add(required);
     const handle = {
-      fired: required.fired,
+      fired: async () => (await status()).fired,
       optional: () => {
         this.#required.delete(required);
         return handle;
       },
       wait: async (ms = 10_000) => {
-        if (await firedWithin(ms)) return;
+        const { fired, reason } = await status(ms);
+        if (fired) return;
         const recent = formatEvents(await this.events(20)).join("\n");
-        throw new Error(`fault did not fire: ${JSON.stringify(spec)}. Recent broker events:\n${recent}`);
+        throw new Error(`fault did not fire: ${JSON.stringify(spec)}${formatReason(reason)}. Recent broker events:\n${recent}`);
       },
     };
     return handle;
@@ -205,7 +214,9 @@ export class VerdictBroker {
     this.#required.clear();
     // The broker rejects the request if the fault was removed through the control API. Only a socket error has a code.
     const unknown = (/** @type {{code?: string}} */ { code }) => code && "cannot be checked, because the broker does not respond";
-    const problems = await Promise.all(faults.map((fault) => fault.fired().then((fired) => !fired && "never fired", unknown)));
+    const unfired = (/** @type {{fired: boolean, reason?: string}} */ { fired, reason }) =>
+      !fired && `never fired${formatReason(reason)}`;
+    const problems = await Promise.all(faults.map((fault) => fault.status().then(unfired, unknown)));
     const missing = faults.flatMap(({ spec }, i) => (problems[i] ? [`fault ${JSON.stringify(spec)} ${problems[i]}`] : []));
     if (missing.length === 0) return;
     const message = `${missing.join("; ")}. Correct the trigger, or call optional() on the fault.`;
@@ -218,12 +229,12 @@ export class VerdictBroker {
     await this.#request("POST", "/continue");
   }
 
-  /** Simulates a power failure. Resolves when the broker is ready again, on the same port. */
+  /** Simulates a power failure of all brokers. Resolves when they are ready again, on the same port. */
   async crash(downMs = 50) {
     await this.#request("POST", "/crash", { down_ms: downMs });
   }
 
-  /** Shuts the broker down cleanly and starts it. Resolves when it is ready again, on the same port. */
+  /** Shuts all brokers down cleanly and starts them. Resolves when they are ready again, on the same port. */
   async restart() {
     await this.#request("POST", "/restart");
   }
@@ -236,6 +247,15 @@ export class VerdictBroker {
   /** Removes all members of a consumer group. They lose their partitions immediately. */
   async removeMembers(group) {
     await this.#request("POST", `/groups/${encodeURIComponent(group)}/remove`);
+  }
+
+  /**
+   * Returns the broker number of each leader and coordinator, or an empty object for a single broker. The keys have the
+   * forms "leader(orders-0)", "coordinator(transaction:ID)" and "coordinator(group:ID)".
+   * @returns {Promise<Record<string, number>>}
+   */
+  async roles() {
+    return (await this.#request("GET", "/broker")).roles;
   }
 
   /** Returns the broker's most recent events, oldest first. */
@@ -278,8 +298,8 @@ export class VerdictBroker {
     clearTimeout(killTimer);
   }
 
-  #injectForApi(action, direction, api, { client, transactionalId, group, nth }) {
-    return this.inject(action, { [direction]: api, client, id: transactionalId, group }, nth);
+  #injectForApi(action, direction, api, { client, transactionalId, group, partition, nth }) {
+    return this.inject(action, { [direction]: api, client, id: transactionalId, group, partition }, nth);
   }
 
   async #request(method, path, body) {
@@ -327,11 +347,22 @@ function decodeRecord({ key_base64, value_base64, ...record }) {
   return record;
 }
 
-/** Formats the events, one per line. */
+/**
+ * Formats the reason why a fault could not be applied at its trigger, if there is one.
+ * @param {string | undefined} reason
+ * @returns {string}
+ */
+function formatReason(reason) {
+  return reason ? `: ${reason}` : "";
+}
+
+/** Formats the events, one per line. The events of a cluster have a column for the broker. */
 function formatEvents(events) {
-  return events.map(({ number: _number, at_us, event, client = "", api = "", ...rest }) => {
+  const noBroker = events.some((event) => "broker" in event) ? ["  "] : [];
+  return events.map(({ number: _number, at_us, broker, event, client = "", api = "", ...rest }) => {
     const at = (at_us / 1e6).toFixed(6).padStart(12);
     const details = Object.entries(rest).map(([name, value]) => `${name}=${value}`);
-    return [at, event.padEnd(9), client.padEnd(20), api.padEnd(20), ...details].join(" ");
+    const brokerColumn = broker === undefined ? noBroker : [`b${broker}`];
+    return [at, ...brokerColumn, event.padEnd(9), client.padEnd(20), api.padEnd(20), ...details].join(" ");
   });
 }

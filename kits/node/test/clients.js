@@ -10,6 +10,17 @@ export function create(verdict, topic) {
   return withAdmin(verdict, (admin) => admin.createTopics({ topics: [{ topic, numPartitions: 1 }] }));
 }
 
+/** Begins a transaction and writes one record. */
+export async function begin(t, verdict, value) {
+  await create(verdict, "receipts");
+  const producer = connect(verdict).producer({ transactionalId: "payments", idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect();
+  t.after(() => producer.disconnect());
+  const transaction = await producer.transaction();
+  await transaction.send({ topic: "receipts", messages: [{ value }] });
+  return transaction;
+}
+
 /** Returns the last stable offset of partition 0, up to which a `read_committed` consumer can read. */
 export async function lastStableOffset(verdict, topic) {
   const [{ offset }] = await withAdmin(verdict, (admin) => admin.fetchTopicOffsets(topic));

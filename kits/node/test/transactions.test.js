@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import test from "node:test";
 import { VerdictBroker } from "verdict-broker";
-import { committed, connect, create, lastStableOffset } from "./clients.js";
+import { begin, committed, lastStableOffset } from "./clients.js";
 
 test("commit takes effect when the response is lost, although kafkajs reports an error", async (t) => {
   const verdict = await VerdictBroker.for(t);
@@ -104,14 +104,3 @@ test("wait times out with recent events when the fault does not fire", async (t)
 test("startup error names the invalid property", async () => {
   await assert.rejects(VerdictBroker.start({ "num.partitions": "many" }), /num\.partitions/);
 });
-
-/** Begins a transaction and writes one record. */
-async function begin(t, verdict, value) {
-  await create(verdict, "receipts");
-  const producer = connect(verdict).producer({ transactionalId: "payments", idempotent: true, maxInFlightRequests: 1 });
-  await producer.connect();
-  t.after(() => producer.disconnect());
-  const transaction = await producer.transaction();
-  await transaction.send({ topic: "receipts", messages: [{ value }] });
-  return transaction;
-}

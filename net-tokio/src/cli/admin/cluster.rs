@@ -50,6 +50,18 @@ pub(super) enum Message<'a> {
     Produce(&'a ProduceRequestData),
 }
 
+impl<'a> From<&'a Request> for Message<'a> {
+    fn from(request: &'a Request) -> Self {
+        Self::Request(request)
+    }
+}
+
+impl<'a> From<&'a ProduceRequestData> for Message<'a> {
+    fn from(data: &'a ProduceRequestData) -> Self {
+        Self::Produce(data)
+    }
+}
+
 /// The connections to a cluster.
 pub(super) struct Cluster {
     reader: ClusterReader,
@@ -276,13 +288,16 @@ impl Cluster {
 
     /// Sends one request about several partitions to each of their leaders. `collect` gets each
     /// response and returns the partitions that failed, with their error codes.
-    pub(super) async fn call_leaders(
+    pub(super) async fn call_leaders<R>(
         &mut self,
         partitions: &[TopicPartition],
         version: i16,
-        request: impl Fn(&[TopicPartition]) -> Request,
+        request: impl Fn(&[TopicPartition]) -> R,
         mut collect: impl FnMut(Response) -> Vec<(TopicPartition, i16)>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), CliError>
+    where
+        for<'a> &'a R: Into<Message<'a>>,
+    {
         let mut left = partitions.to_vec();
         let mut first_storage_error = None;
         let deadline = Instant::now() + self.timeout;
@@ -290,7 +305,7 @@ impl Cluster {
             let is_last = Instant::now() >= deadline;
             for group in self.by_leader(&std::mem::take(&mut left)) {
                 let leader = Target::Leader(group[0].clone());
-                match self.send_to(&leader, version, &Message::Request(&request(&group))).await {
+                match self.send_to(&leader, version, &(&request(&group)).into()).await {
                     Ok(response) => {
                         for (partition, code) in collect(response) {
                             let may_pass = code == ErrorCode::KafkaStorageError.code()

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use kacrab_protocol::generated::produce_response::PartitionProduceResponse;
 use kacrab_protocol::generated::{
     AddPartitionsToTxnRequestData, AddPartitionsToTxnTopic, EndTxnRequestData,
     PartitionProduceData, ProduceRequestData, TopicProduceData,
@@ -12,6 +13,7 @@ use kacrab_protocol::generated::{
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use verdict_client::partition_for_key;
+use verdict_client::routing::has_moved;
 use verdict_core::batch::{BatchBuilder, RecordHeader};
 use verdict_core::batch::{Compression, recompressed};
 use verdict_core::error::ErrorCode;
@@ -20,7 +22,7 @@ use verdict_core::wire::Response;
 use verdict_testkit::topics::TestRecord;
 use verdict_transport::clock::wall_ms;
 
-use super::cluster::{Cluster, Message, Target, call, check};
+use super::cluster::{Cluster, Target, call, check};
 use super::input::Splitting;
 use super::output::Report;
 use super::template::unescape;
@@ -30,6 +32,8 @@ use crate::cli::{CliError, entropy};
 
 /// The size up to which records share a batch.
 const BATCH_BYTES: usize = 256 << 10;
+/// The size up to which the batches for one broker share a request.
+const REQUEST_BYTES: usize = 1 << 20;
 /// The size after which records without a key go to the next partition: the Java producer's `batch.size`.
 const KEYLESS_BYTES: usize = 16 << 10;
 /// The size of the records that are collected before they are sent.
@@ -132,6 +136,12 @@ impl Options {
 struct PendingRecords {
     records: Vec<TestRecord>,
     bytes: usize,
+}
+
+/// A batch of the first pending records of a partition. Its retries must have the same records.
+struct Batch {
+    bytes: Bytes,
+    records: usize,
 }
 
 struct Producer<'a> {
@@ -271,7 +281,7 @@ impl Producer<'_> {
         let size =
             RECORD_OVERHEAD + record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>();
         if self.batches.get(&partition).is_some_and(|pending| pending.bytes + size > BATCH_BYTES) {
-            self.send(partition).await?;
+            self.flush().await?;
         }
         if record.key.is_none() {
             self.keyless_bytes += size;
@@ -288,36 +298,30 @@ impl Producer<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), CliError> {
-        while let Some(partition) = self.batches.keys().next() {
-            self.send(*partition).await?;
-        }
-        Ok(())
-    }
-
-    async fn send(&mut self, index: i32) -> Result<(), CliError> {
-        let pending = self.batches.remove(&index).unwrap_or_default();
-        let partition = TopicPartition::new(self.topic, index);
-        self.add_to_transaction(&partition).await?;
-        let mut rest = &pending.records[..];
-        while !rest.is_empty() {
-            let count = rest.len().min(self.batch_records_max);
-            if self.send_batch(&partition, &rest[..count]).await? {
-                rest = &rest[count..];
-            } else {
-                self.batch_records_max = count / 2;
+        self.add_to_transaction().await?;
+        while !self.batches.is_empty() {
+            let pending: Vec<_> =
+                self.batches.keys().map(|index| TopicPartition::new(self.topic, *index)).collect();
+            for partitions in self.cluster.by_leader(&pending) {
+                let (mut request, mut size) = (BTreeMap::new(), 0);
+                for partition in partitions {
+                    let batch = self.next_batch(partition.partition)?;
+                    if size + batch.bytes.len() > REQUEST_BYTES {
+                        self.send(std::mem::take(&mut request)).await?;
+                        size = 0;
+                    }
+                    size += batch.bytes.len();
+                    request.insert(partition, batch);
+                }
+                self.send(request).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns `false` if the broker needs these records in smaller batches.
-    async fn send_batch(
-        &mut self,
-        partition: &TopicPartition,
-        records: &[TestRecord],
-    ) -> Result<bool, CliError> {
-        let index = partition.partition;
-        let count = records.len() as u64;
+    fn next_batch(&self, index: i32) -> Result<Batch, CliError> {
+        let records = &self.batches[&index].records;
+        let records = &records[..records.len().min(self.batch_records_max)];
         let mut batch = BatchBuilder::new(records[0].timestamp.unwrap_or(0));
         for record in records {
             batch = batch.at(record.timestamp.unwrap_or(0)).record(
@@ -335,57 +339,94 @@ impl Producer<'_> {
             codec => recompressed(&batch.build(), codec, None)
                 .ok_or_else(|| failure("cannot compress a batch"))?,
         };
-        let records = PartitionProduceData::default()
-            .with_index(index)
-            .with_records(Some(batch.bytes().clone()));
-        let request = ProduceRequestData::default()
-            .with_transactional_id(self.transactional_id.as_deref().map(text))
-            .with_acks(-1)
-            .with_timeout_ms(30_000)
-            .with_topic_data(vec![
-                TopicProduceData::default()
-                    .with_name(text(self.topic))
-                    .with_partition_data(vec![records]),
-            ]);
-        let response = self
-            .cluster
-            .call(Target::Leader(partition.clone()), 9, &Message::Produce(&request))
-            .await?;
-        let Response::Produce(response) = response else {
-            unreachable!("a response is decoded as the API of its request")
+        Ok(Batch { bytes: batch.bytes().clone(), records: records.len() })
+    }
+
+    /// Sends batches, and retries those whose partitions have moved. The records of one that is too large stay
+    /// pending.
+    async fn send(&mut self, batches: BTreeMap<TopicPartition, Batch>) -> Result<(), CliError> {
+        let (topic, id) = (self.topic, self.transactional_id.as_deref());
+        let request = |partitions: &[TopicPartition]| {
+            let data = partitions.iter().map(|it| {
+                let data = PartitionProduceData::default().with_index(it.partition);
+                data.with_records(Some(batches[it].bytes.clone()))
+            });
+            let data = TopicProduceData::default().with_partition_data(data.collect());
+            ProduceRequestData::default()
+                .with_transactional_id(id.map(text))
+                .with_acks(-1)
+                .with_timeout_ms(30_000)
+                .with_topic_data(vec![data.with_name(text(topic))])
         };
-        let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-        let result = result.ok_or_else(|| failure("the Produce response has no partition"))?;
+        let mut results = BTreeMap::new();
+        let collect = |response| {
+            let Response::Produce(response) = response else {
+                unreachable!("a response is decoded as the API of its request")
+            };
+            let mut moved = Vec::new();
+            for result in response.responses.into_iter().flat_map(|it| it.partition_responses) {
+                let partition = TopicPartition::new(topic, result.index);
+                let Some(batch) = batches.get(&partition) else { continue };
+                if has_moved(result.error_code) {
+                    moved.push((partition, result.error_code));
+                    continue;
+                }
+                // An interrupt can end the retries, and its message has this count.
+                if result.error_code == 0 {
+                    *self.written.entry(result.index).or_default() += batch.records as u64;
+                }
+                results.insert(partition, result);
+            }
+            moved
+        };
+        let partitions = Vec::from_iter(batches.keys().cloned());
+        self.cluster.call_leaders(&partitions, 9, request, collect).await?;
+        for (partition, batch) in &batches {
+            let result = results.get(partition);
+            let result = result.ok_or_else(|| failure("the Produce response lacks a partition"))?;
+            self.on_result(partition, batch.records, result)?;
+        }
+        Ok(())
+    }
+
+    fn on_result(
+        &mut self,
+        partition: &TopicPartition,
+        count: usize,
+        result: &PartitionProduceResponse,
+    ) -> Result<(), CliError> {
+        let code = result.error_code;
         if count > 1
-            && matches!(
-                result.error_code.into(),
-                ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge
-            )
+            && matches!(code.into(), ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
         {
-            return Ok(false);
+            self.batch_records_max = self.batch_records_max.min(count / 2);
+            return Ok(());
         }
         let reason =
             result.record_errors.first().and_then(|it| it.batch_index_error_message.as_ref());
         check(
             format_args!("partition {partition}"),
-            result.error_code,
+            code,
             reason.or(result.error_message.as_ref()),
         )?;
-        *self.written.entry(index).or_default() += count;
-        Ok(true)
+        let pending = self.batches.get_mut(&partition.partition).expect("its records are pending");
+        pending.records.drain(..count);
+        if pending.records.is_empty() {
+            self.batches.remove(&partition.partition);
+        }
+        Ok(())
     }
 
-    async fn add_to_transaction(&mut self, partition: &TopicPartition) -> Result<(), CliError> {
-        let Some(id) = self
-            .transactional_id
-            .as_ref()
-            .filter(|_| !self.in_transaction.contains(&partition.partition))
-        else {
+    /// Adds the partitions that have pending records.
+    async fn add_to_transaction(&mut self) -> Result<(), CliError> {
+        let new: Vec<i32> =
+            self.batches.keys().copied().filter(|it| !self.in_transaction.contains(it)).collect();
+        let Some(id) = self.transactional_id.as_ref().filter(|_| !new.is_empty()) else {
             return Ok(());
         };
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(text(self.topic))
-            .with_partitions(vec![partition.partition]);
+            .with_partitions(new.clone());
         let request = AddPartitionsToTxnRequestData::default()
             .with_v3_and_below_transactional_id(text(id))
             .with_v3_and_below_producer_id(self.identity.id)
@@ -393,12 +434,19 @@ impl Producer<'_> {
             .with_v3_and_below_topics(vec![topic]);
         let response =
             call!(self.cluster, Target::TxnCoordinator(id.clone()), AddPartitionsToTxn 3, request);
-        for result in
-            response.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition)
-        {
+        let mut results: Vec<_> = response
+            .results_by_topic_v3_and_below
+            .iter()
+            .flat_map(|it| &it.results_by_partition)
+            .collect();
+        // The partition that has caused a failure has the error that explains it.
+        results
+            .sort_by_key(|it| it.partition_error_code == ErrorCode::OperationNotAttempted.code());
+        for result in results {
+            let partition = TopicPartition::new(self.topic, result.partition_index);
             check(format_args!("partition {partition}"), result.partition_error_code, None)?;
         }
-        self.in_transaction.insert(partition.partition);
+        self.in_transaction.extend(new);
         Ok(())
     }
 

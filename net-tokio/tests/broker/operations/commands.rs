@@ -1,10 +1,11 @@
 //! Tests `verdict topic`, `group`, `txn`, `acl` and `user`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use verdict_testkit::fault_injection::{Fault, FaultyBroker};
+use verdict_testkit::fault_injection::{Event, Fault, FaultyBroker};
 
 use super::{Broker, assert_contains};
 
@@ -265,4 +266,21 @@ fn consume_continues_after_a_passing_storage_error() {
     assert_eq!(broker.try_run("topic produce t", "a\n").code, Some(0));
     faulty.fault(&Fault::at_request("Fetch", "reject KAFKA_STORAGE_ERROR"));
     assert_eq!(broker.run("topic consume t --until-end"), "a\n");
+}
+
+#[test]
+fn produce_combines_partitions_and_repeats_no_record_after_a_loss_and_a_move() {
+    let cluster = FaultyBroker::start_cluster(3, &[]);
+    let mut broker = Broker::start(&[]);
+    broker.address = cluster.bootstrap();
+    cluster.create_topic("t", 200);
+    cluster.fault(&Fault::at_response("Produce", "lose-response").of_partition("t-0"));
+    cluster.fault(&Fault::at_request("Produce", "move-leader t-7").of_partition("t-7"));
+    let input = (0..4_000).map(|number| format!("{number}:v\n")).collect::<Vec<_>>().concat();
+    broker.pipe(&input, "topic produce t -K : --transaction commit");
+    let keys: Vec<_> = cluster.read("t").into_iter().map(|record| record.key).collect();
+    assert_eq!((keys.len(), BTreeSet::from_iter(keys).len()), (4_000, 4_000));
+    let events = cluster.events(0).0;
+    let requests = events.iter().filter(|it| matches!(it.event, Event::Request(_))).count();
+    assert!(requests < 200, "{requests} requests");
 }

@@ -8,8 +8,6 @@
 use alloc::vec::Vec;
 
 use bytes::Buf;
-#[cfg(feature = "protocol")]
-use kacrab_protocol::compression::{CompressionErrorKind, zstd};
 use twox_hash::XxHash32;
 
 /// A compression codec, as encoded in the low three attribute bits.
@@ -94,20 +92,38 @@ pub(super) fn decompress(
         #[cfg(feature = "protocol")]
         Compression::Gzip => gzip(compressed, limit),
         #[cfg(feature = "protocol")]
-        Compression::Zstd => {
-            zstd::decompress_bounded(compressed, limit).map_err(|e| map_error_kind(&e.kind))
-        }
+        Compression::Zstd => zstd(compressed, limit),
         Compression::Snappy => snappy(compressed, limit),
         Compression::Lz4 => lz4(compressed, limit, framing),
     }
 }
 
+/// Reads every frame. The thread keeps its context, because creating one takes longer than decoding a small batch.
 #[cfg(feature = "protocol")]
-fn map_error_kind(kind: &CompressionErrorKind) -> DecompressError {
-    match kind {
-        CompressionErrorKind::DecompressedTooLarge { .. } => DecompressError::TooLarge,
-        _ => DecompressError::Corrupt,
+fn zstd(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
+    extern crate std;
+    use std::io::Read;
+
+    use zstd::zstd_safe::DCtx;
+
+    /// One batch with a large window must not leave that memory with the thread.
+    const KEPT_BYTES_MAX: usize = 4 << 20;
+    std::thread_local! {
+        /// Only a context that has reached the end of a frame is kept, so it has no state.
+        static CONTEXT: core::cell::Cell<Option<DCtx<'static>>> = const { core::cell::Cell::new(None) };
     }
+    let mut context = CONTEXT.take().unwrap_or_default();
+    let mut out = Vec::new();
+    let decoder = zstd::stream::read::Decoder::with_context(compressed, &mut context);
+    let allowed = (limit as u64).saturating_add(1);
+    decoder.take(allowed).read_to_end(&mut out).map_err(|_| DecompressError::Corrupt)?;
+    if out.len() > limit {
+        return Err(DecompressError::TooLarge);
+    }
+    if context.sizeof() <= KEPT_BYTES_MAX {
+        CONTEXT.set(Some(context));
+    }
+    Ok(out)
 }
 
 /// Reads every member and ignores other trailing bytes, like Java's `GZIPInputStream`. Consumers
@@ -409,6 +425,16 @@ mod tests {
                 Err(DecompressError::Corrupt),
                 "{codec:?}"
             );
+        }
+    }
+
+    #[test]
+    fn failed_zstd_batch_does_not_affect_the_next() {
+        let bytes: Vec<u8> = (0..300_000_u32).map(|it| (it % 251) as u8).collect();
+        let whole = compress(Compression::Zstd, kacrab::Compression::Zstd, &bytes);
+        for (input, limit) in [(&whole[..whole.len() / 2], bytes.len()), (&whole[..], 1_000)] {
+            assert!(decompress(Compression::Zstd, input, limit).is_err());
+            assert!(decompress(Compression::Zstd, &whole, bytes.len()) == Ok(bytes.clone()));
         }
     }
 

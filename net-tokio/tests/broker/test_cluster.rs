@@ -176,3 +176,13 @@ fn fault_that_needs_more_brokers_is_rejected() {
         assert!(error.to_string().contains("at least 2 brokers"), "{error}");
     }
 }
+
+#[test]
+fn returning_brokers_take_over_from_the_last_one() {
+    let cluster = cluster(&[]);
+    for action in ["crash-broker b0 2000", "crash-broker b1 2000", "crash-broker b2 3600000"] {
+        cluster.fault(&Fault::now(action));
+    }
+    crate::support::wait_until("the cluster serves", || cluster.is_serving());
+    assert!(cluster.roles().values().all(|broker| *broker != 2));
+}

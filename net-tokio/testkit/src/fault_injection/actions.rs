@@ -78,13 +78,14 @@ impl FaultInjector {
         downtime: Duration,
     ) {
         let mut state = self.state();
+        let was_serving = !state.ready_brokers().is_empty();
         for broker in only.map_or(0..self.brokers, |broker| broker..broker + 1) {
             state.stop_broker(broker, phase, downtime);
         }
-        if state.ready_brokers().is_empty()
-            && let Some(placement) = &mut state.placement
-        {
-            placement.on_restart();
+        match &mut state.placement {
+            Some(placement) if only.is_some() => placement.on_single_stop(),
+            Some(placement) if was_serving => placement.on_restart(),
+            _ => {}
         }
         drop(state);
         self.wake();

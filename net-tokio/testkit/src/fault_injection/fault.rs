@@ -56,6 +56,10 @@ pub struct At {
     /// Matches only requests to the leader of this partition, such as `orders-0`, that list it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partition: Option<String>,
+    /// Matches only the messages of a transactional producer from its Produce request with this record
+    /// key until the first Produce request of its next transaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// Fires when the broker reaches this coverage mark.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mark: Option<String>,

@@ -43,13 +43,14 @@ impl FaultInjector {
     pub(super) async fn intercept_request(
         &self,
         connection: u64,
-        message: MessageAttributes,
+        mut message: MessageAttributes,
         request: &Request,
     ) -> (TrackedRequest, Disposition) {
         let info = {
             let mut state = self.state();
             let roles = state.placement.as_mut().map(|placement| placement.on_request(&message));
             state.add_roles(roles.unwrap_or_default());
+            state.add_keys(&mut message, request);
             state.events.request(connection, &message)
         };
         if let Some(work) = self.observer.as_ref().and_then(|observer| observer.prepare(&info)) {

@@ -1,5 +1,6 @@
 //! The attributes of a request or response that fault triggers match on.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kacrab_protocol::KafkaString;
@@ -28,6 +29,8 @@ pub(crate) struct MessageAttributes {
     pub(crate) group: Option<String>,
     /// The partitions that a request to their leader lists.
     pub(crate) partitions: Vec<TopicPartition>,
+    /// The keys of its producer's latest transaction that a trigger names.
+    pub(crate) keys: BTreeSet<String>,
     /// The broker that received the request.
     pub(crate) broker: usize,
 }
@@ -65,7 +68,15 @@ impl MessageAttributes {
         };
         let api = api_range(header.api_key).map_or("", |api| api.name);
         let partitions = partitions_of(request, topic_name);
-        Self { api, client: Arc::clone(&header.client_id), id, group, partitions, broker }
+        Self {
+            api,
+            client: Arc::clone(&header.client_id),
+            id,
+            group,
+            partitions,
+            keys: BTreeSet::new(),
+            broker,
+        }
     }
 }
 

@@ -29,6 +29,7 @@ mod placement;
 pub(crate) mod roles;
 mod state;
 mod supervisor;
+mod transaction_keys;
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -51,6 +52,7 @@ use self::placement::RoleError;
 pub use self::state::FaultStatus;
 use self::state::InjectorState;
 pub use self::supervisor::supervise;
+pub(crate) use self::transaction_keys::TransactionKeys;
 use crate::topics::INJECTOR_CLIENT_ID;
 
 /// Injects faults into a broker and records the broker's events.

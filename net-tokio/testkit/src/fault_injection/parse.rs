@@ -33,6 +33,7 @@ pub(super) enum Trigger {
         id: Option<String>,
         group: Option<String>,
         partition: Option<TopicPartition>,
+        key: Option<String>,
     },
     Mark(Mark),
     Disk {
@@ -56,7 +57,7 @@ impl Trigger {
                 "a fault can have only one of request, response, mark, disk and ready".to_owned(),
             ));
         }
-        let filters = [&at.client, &at.id, &at.group, &at.partition];
+        let filters = [&at.client, &at.id, &at.group, &at.partition, &at.key];
         let has_message_filter = filters.iter().any(|filter| filter.is_some());
         let message =
             [(&at.request, MessageDirection::Request), (&at.response, MessageDirection::Response)];
@@ -71,11 +72,20 @@ impl Trigger {
             let (client, id, group) = (at.client.clone(), at.id.clone(), at.group.clone());
             let partition =
                 at.partition.as_ref().map(|it| partition_filter(&api, it)).transpose()?;
-            return Ok(Self::Message { direction, api, client, id, group, partition });
+            return Ok(Self::Message {
+                direction,
+                api,
+                client,
+                id,
+                group,
+                partition,
+                key: at.key.clone(),
+            });
         }
         if has_message_filter {
             return Err(BadFault(
-                "client, id, group and partition require a request or response trigger".to_owned(),
+                "client, id, group, partition and key require a request or response trigger"
+                    .to_owned(),
             ));
         }
         if let Some(op) = &at.disk {
@@ -101,7 +111,7 @@ impl Trigger {
         other: MessageDirection,
         message: &MessageAttributes,
     ) -> bool {
-        let Self::Message { direction, api, client, id, group, partition } = self else {
+        let Self::Message { direction, api, client, id, group, partition, key } = self else {
             return false;
         };
         let is = |expected: &Option<String>, found: Option<&str>| {
@@ -113,6 +123,7 @@ impl Trigger {
             && is(id, message.id.as_deref())
             && is(group, message.group.as_deref())
             && partition.as_ref().is_none_or(|it| message.partitions.contains(it))
+            && key.as_ref().is_none_or(|it| message.keys.contains(it))
     }
 
     pub(super) fn matches_file_op(&self, name: &str, file_path: &str) -> bool {

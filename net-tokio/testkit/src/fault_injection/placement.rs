@@ -115,6 +115,13 @@ impl Placement {
         self.wanted.clear();
     }
 
+    /// Records that one broker may stay down for longer than the others, which must then take over.
+    pub(super) fn on_single_stop(&mut self) {
+        if self.is_restarting() {
+            self.stage = PlacementStage::Changing;
+        }
+    }
+
     fn begin_change(&mut self) {
         if self.is_settled() {
             self.stage = PlacementStage::Changing;

@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
+use verdict_core::batch::ValidatedRecords;
 use verdict_core::marks::Mark;
 use verdict_core::types::{Offset, TopicPartition};
+use verdict_core::wire::Request;
 
 use super::broker_status::{BrokerStage, BrokerStatus};
 use super::events::EventLog;
 use super::fault::Fault;
 use super::held_requests::HeldRequests;
 use super::history::TrafficRecorder;
+use super::message_attributes::MessageAttributes;
 use super::parse::{FaultAction, Trigger};
 use super::placement::Placement;
+use super::transaction_keys::TransactionKeys;
 
 pub(super) struct InjectorState {
     pub(super) faults: FaultRegistry,
@@ -22,6 +26,7 @@ pub(super) struct InjectorState {
     /// The paused clients, each with the time until which its messages are held.
     pub(super) paused: BTreeMap<String, Instant>,
     pub(super) held_requests: HeldRequests,
+    transaction_keys: TransactionKeys,
     pub(super) brokers: Vec<BrokerStatus>,
     /// The roles, if there are several brokers.
     pub(super) placement: Option<Placement>,
@@ -52,6 +57,7 @@ impl InjectorState {
             recorder: TrafficRecorder::default(),
             paused: BTreeMap::new(),
             held_requests: HeldRequests::default(),
+            transaction_keys: TransactionKeys::default(),
             brokers: (0..brokers).map(|_| BrokerStatus::new()).collect(),
             placement: (brokers > 1).then(Placement::new),
             is_stopped: false,
@@ -70,6 +76,21 @@ impl InjectorState {
     pub(super) fn is_serving(&self) -> bool {
         self.brokers.iter().any(BrokerStatus::is_ready)
             && self.placement.as_ref().is_none_or(Placement::is_settled)
+    }
+
+    /// Adds the keys that the triggers name to the attributes of a request.
+    pub(super) fn add_keys(&mut self, message: &mut MessageAttributes, request: &Request) {
+        let pending = self.faults.by_number.values().filter(|it| !it.status.struck);
+        let wanted: Vec<&str> =
+            pending.filter_map(|it| it.status.asked.at.key.as_deref()).collect();
+        let Some(id) = message.id.as_ref().filter(|_| !wanted.is_empty()) else { return };
+        let topics = if let Request::Produce(data) = request { &data.topics[..] } else { &[] };
+        let batches = topics.iter().flat_map(|it| &it.partitions).filter_map(|(_, records)| {
+            if let ValidatedRecords::Batch(batch) = records { Some(batch) } else { None }
+        });
+        let keys =
+            self.transaction_keys.on_request(id, message.api, batches, |it| wanted.contains(&it));
+        message.keys.clone_from(keys);
     }
 
     /// Returns the point at which a broker is held.

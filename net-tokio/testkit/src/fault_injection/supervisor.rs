@@ -27,6 +27,8 @@ use super::parse::Trigger;
 use super::placement::Placement;
 use super::{Event, FaultInjector, bootstrap};
 
+/// No takeover waits for the lease, and a busy machine must not cause one.
+const LEASE_MS: u64 = 60_000;
 /// The time after which a failed member of a cluster starts again.
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(1);
 
@@ -100,6 +102,9 @@ fn member_settings(
     let mut settings = cluster.clone();
     settings.broker.node_id = node_id(broker);
     settings.broker.keeps_partitions = true;
+    if !settings.broker.given.contains("verdict.lease.ms") {
+        settings.broker.verdict_lease_ms = LEASE_MS;
+    }
     settings.broker.verdict_http_listen.take_if(|_| broker > 0);
     settings.listen = SocketAddr::new(bootstrap[0].ip(), 0).to_string();
     let advertised = settings.further.iter_mut().map(|listener| {

@@ -36,6 +36,8 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
     let owner =
         at.partition.as_ref().or(at.id.as_ref()).or(at.group.as_ref()).or(at.client.as_ref());
     let owner_suffix = owner.map_or(String::new(), |owner| format!(" ({owner})"));
+    let owner_suffix = owner_suffix
+        + &at.key.as_ref().map_or(String::new(), |key| format!(" from key `{key}` on"));
     let message =
         api.map_or_else(|| "a message".to_owned(), |api| format!("{api} #{nth}{owner_suffix}"));
     let message = dependency_of(fault).map_or(message, |name| format!("request #{nth} to {name}"));

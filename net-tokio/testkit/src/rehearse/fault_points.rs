@@ -155,7 +155,9 @@ impl<'a> RequestOwner<'a> {
 /// Returns whether a name looks randomly generated, and would therefore differ in the next run.
 pub(super) fn is_random_name(name: &str) -> bool {
     name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
+        // Kafka Streams numbers its topics with ten digits.
         word.len() >= RANDOM_DIGITS
+            && !word.starts_with("00000")
             && word.chars().all(|letter| letter.is_ascii_hexdigit())
             && word.chars().any(|letter| letter.is_ascii_digit())
     })
@@ -543,7 +545,9 @@ mod tests {
         let points = points(&names.map(|name| request("EndTxn", name)));
         assert_eq!(points[0], Fault::at_response("EndTxn", "lose-response"));
         assert!(points.contains(&Fault::at_response("EndTxn", "lose-response").nth(2)));
-        assert!(!RequestOwner::Client("payments-service-1").is_random());
+        for name in ["payments-service-1", "totals-STORE-0000000002-changelog"] {
+            assert!(!is_random_name(name), "{name}");
+        }
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl RehearsalReport {
             };
             let mut case = TestCase::new(escape(&describe_faults(&run.faults)), status);
             case.set_classname(SUITE).set_time(run.duration);
-            if !run.exits.is_empty() {
+            if !run.describe_exits().is_empty() {
                 case.set_system_out(run.describe_exits().join("\n"));
             }
             suite.add_test_case(case);

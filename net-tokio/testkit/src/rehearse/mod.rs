@@ -22,6 +22,7 @@ mod fault_points;
 mod group_offsets;
 mod input;
 mod junit;
+mod key_triggers;
 mod move_points;
 mod outcome;
 mod pass;

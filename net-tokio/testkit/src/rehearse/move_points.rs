@@ -73,9 +73,12 @@ struct WriteClass {
 }
 
 /// The requests that count for triggers, each with its broker.
-fn requests<'a>(events: &'a [TimedEvent], traffic: &Traffic) -> Vec<(&'a RequestInfo, usize)> {
+pub(super) fn requests<'a>(
+    events: &'a [TimedEvent],
+    traffic: &Traffic,
+) -> Vec<(&'a RequestInfo, usize)> {
     let all = events.iter().filter_map(|timed| match &timed.event {
-        Event::Request(request) => Some((request, timed.broker?)),
+        Event::Request(request) => Some((request, timed.broker.unwrap_or(0))),
         _ => None,
     });
     all.filter(|(request, _)| !traffic.exempt.contains(&key_of(request))).collect()
@@ -234,25 +237,29 @@ impl Visit {
     }
 }
 
+/// Returns whether a request counts towards a trigger that names no key.
+pub(super) fn is_counted_by(fault: &Fault, request: &RequestInfo, traffic: &Traffic) -> bool {
+    let at = &fault.at;
+    let is =
+        |filter: &Option<String>, name: Option<&str>| filter.is_none() || filter.as_deref() == name;
+    let lists =
+        |name: &String| traffic.partitions_of(request).iter().any(|it| it.to_string() == *name);
+    at.request.as_deref().or(at.response.as_deref()) == Some(request.api)
+        && is(&at.client, Some(&request.client))
+        && is(&at.id, request.id.as_deref())
+        && is(&at.group, request.group.as_deref())
+        && at.partition.as_ref().is_none_or(lists)
+}
+
 /// Makes a fault at a request to a leader count only the requests for one of its partitions, because the
 /// requests to different brokers race.
 pub(super) fn name_partition(mut fault: Fault, events: &[TimedEvent], traffic: &Traffic) -> Fault {
-    let at = &fault.at;
-    let Some(api) = at.request.as_deref().or(at.response.as_deref()) else { return fault };
-    if !LEADER_APIS.contains(&api) {
-        return fault;
-    }
-    let is =
-        |filter: &Option<String>, name: Option<&str>| filter.is_none() || filter.as_deref() == name;
     let requests = requests(events, traffic);
-    let counted = requests.iter().map(|(request, _)| request).filter(|it| {
-        it.api == api
-            && is(&at.client, Some(&it.client))
-            && is(&at.id, it.id.as_deref())
-            && is(&at.group, it.group.as_deref())
-    });
-    let listed: Vec<&[TopicPartition]> =
-        counted.take(fault.nth as usize).map(|request| traffic.partitions_of(request)).collect();
+    let counted = requests.iter().filter(|(request, _)| is_counted_by(&fault, request, traffic));
+    let listed: Vec<&[TopicPartition]> = counted
+        .take(fault.nth as usize)
+        .map(|(request, _)| traffic.partitions_of(request))
+        .collect();
     if let Some(partition) = listed.last().and_then(|partitions| partitions.first())
         && !is_random_name(partition.topic.as_str())
     {

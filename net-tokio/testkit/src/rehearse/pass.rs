@@ -6,6 +6,7 @@ use verdict_faults::Fault as Kind;
 
 use super::action::is_among;
 use super::fault_points::{PointSelection, is_slow, points};
+use super::key_triggers::KeyTriggers;
 use super::move_points::{CLUSTER_KINDS, move_points, name_partition};
 use super::outcome::RunResult;
 use super::plan::RehearsalPlan;
@@ -33,10 +34,6 @@ impl Pass {
     pub(super) fn of(plan: &Arc<RehearsalPlan>, baseline: &RunResult) -> Self {
         let mut pass = Self::found_by(points, plan, baseline);
         if plan.brokers() > 1 {
-            for point in &mut pass.points {
-                point.fault =
-                    name_partition(point.fault.clone(), &baseline.events, &baseline.traffic);
-            }
             pass.add_moves(plan, baseline);
         }
         pass
@@ -61,7 +58,16 @@ impl Pass {
         let transactions = classify(traffic, &snapshot.records, |it| plan.check.by.extract(it));
         let (faults, omitted) =
             sample(find, events, traffic, PointSelection::of(plan, &transactions));
-        let points = faults.into_iter().map(|fault| Point { plan: Arc::clone(plan), fault });
+        let keys = KeyTriggers::of(baseline, &transactions);
+        let points = faults.into_iter().map(|fault| {
+            let mut fault = if fault.at.partition.is_none() {
+                name_partition(fault, events, traffic)
+            } else {
+                fault
+            };
+            keys.iter().for_each(|keys| keys.apply(&mut fault));
+            Point { plan: Arc::clone(plan), fault }
+        });
         Self { points: points.collect(), omitted }
     }
 }

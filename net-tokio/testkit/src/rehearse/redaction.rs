@@ -98,7 +98,9 @@ pub(super) fn map_names(fault: &mut Fault, map: impl Fn(&str) -> String) {
         }
     }
     let at = &mut fault.at;
-    for name in [&mut at.client, &mut at.id, &mut at.group, &mut at.partition].into_iter().flatten()
+    for name in [&mut at.client, &mut at.id, &mut at.group, &mut at.partition, &mut at.key]
+        .into_iter()
+        .flatten()
     {
         *name = map(name);
     }

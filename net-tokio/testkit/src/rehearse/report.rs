@@ -42,7 +42,7 @@ pub(super) struct RunRecord {
     pub(super) brokers: usize,
     /// The processes that its faults have made fail, if the program then recovered.
     pub(super) exits: Vec<Exit>,
-    /// The explanation of those exits.
+    /// The explanation of those exits, or of a long wait.
     pub(super) diagnosis: Diagnosis,
 }
 
@@ -148,17 +148,17 @@ impl RehearsalReport {
         text + &self.exits_text() + &self.summary()
     }
 
-    /// Lists each fault that has ended a process of a program that then recovered.
+    /// Lists each fault that has ended or blocked a process of a program that then recovered.
     fn exits_text(&self) -> String {
         let mut text = String::new();
-        for run in self.runs.iter().filter(|run| !run.exits.is_empty()) {
+        for run in self.runs.iter().filter(|run| !run.describe_exits().is_empty()) {
             text += &format!("  {}\n", describe_faults(&run.faults));
             run.describe_exits().iter().for_each(|line| text += &format!("    {line}\n"));
         }
         if text.is_empty() {
             text
         } else {
-            format!("the program exited after these faults, and recovered:\n{text}\n")
+            format!("the program exited or stalled after these faults, and recovered:\n{text}\n")
         }
     }
 

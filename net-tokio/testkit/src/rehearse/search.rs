@@ -15,7 +15,7 @@ use verdict_server::lifecycle::{LifecycleState, reached};
 use super::action::kind_of;
 use super::baseline::Baseline;
 use super::descriptions::{describe_faults, describe_outcome};
-use super::diagnosis::{Diagnosis, diagnose};
+use super::diagnosis::{Cause, Diagnosis, diagnose};
 use super::error::RunError;
 use super::exits::exits;
 use super::fault_points::{is_slow, kinds_without_points};
@@ -427,8 +427,15 @@ impl Search<'_> {
         if !is_pass || exits.len() <= baseline.exits {
             exits.clear();
         }
-        let mut diagnosis =
-            if exits.is_empty() { Diagnosis::default() } else { diagnose(plan, faults, result) };
+        // A client can also block for a long time without failing.
+        let may_have_stalled = is_pass && plan.brokers() > 1;
+        let mut diagnosis = Diagnosis::default();
+        if may_have_stalled || !exits.is_empty() {
+            diagnosis = diagnose(plan, faults, result);
+        }
+        if exits.is_empty() && diagnosis.cause != Some(Cause::StalledAbort) {
+            diagnosis = Diagnosis::default();
+        }
         diagnosis.evidence.iter_mut().for_each(|fact| *fact = self.redactor.line(fact));
         let (status, text) = match (&result.outcome, &result.lack_of_effect) {
             (RunOutcome::Passed, None) => (RunStatus::Passed, "ok".to_owned()),

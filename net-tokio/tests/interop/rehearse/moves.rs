@@ -47,7 +47,7 @@ fn fatal_abort_is_named_although_the_service_recovers() {
         Project::new("aborts-at-once retry.backoff.ms=1000").with_fault(&fault, &["--brokers=3"]);
     result.assert(
         0,
-        &["exited after these faults", "ended with exit status: 1: Error", "Call flush()"],
+        &["stalled after these faults", "ended with exit status: 1: Error", "Call flush()"],
     );
     assert_eq!(runs(&result)[1]["cause"], "librdkafka-fatal-abort");
 }

@@ -184,6 +184,22 @@ fn one_transaction_with_a_late_offset_is_found_in_a_long_input() {
 }
 
 #[test]
+fn unusual_transaction_is_found_by_its_key_if_the_input_has_several_partitions() {
+    let project = Project::new("late-refund");
+    let key = |number| if number == 13 { "refund".to_owned() } else { format!("order-{number}") };
+    let order = |it| format!(r#"{{"key": "{}", "value": 1, "partition": {}}}"#, key(it), it % 3);
+    project.write("orders.jsonl", &Vec::from_iter((0..30).map(order)).join("\n"));
+    let skipped = "zombie second-instance aborted-input open-input outage silence drop delay reject crash advance";
+    let mut options = vec!["--violations=1", "--jobs=4", "--runs=30", "--brokers=1"];
+    options.extend(skipped.split(' ').flat_map(|kind| ["--skip", kind]));
+    let result = project.rehearse(&options);
+    result.assert(
+        129,
+        &["`refund` was processed twice", "EndTxn #1 from key `refund` on took effect"],
+    );
+}
+
+#[test]
 fn responses_to_the_retries_of_a_commit_are_withheld_until_the_call_fails() {
     let fault = "at = { response = 'EndTxn' }\ndo = 'hang-response'";
     let result = Project::new("repeats-after-timeout").with_fault(fault, &[]);

@@ -28,6 +28,8 @@ pub(in crate::rehearse) enum Cause {
     FatalAbort,
     StalledAbort,
     OffsetFetchNotRetried,
+    CoordinatorMoveThrows,
+    StaleLeader,
 }
 
 impl Cause {
@@ -153,9 +155,19 @@ impl Cause {
                  before OffsetFetch. It reports NOT_COORDINATOR once, as the error of a polled message. Exit then, \
                  or assign the partitions again.",
             ),
+            Self::CoordinatorMoveThrows => (
+                "kafkajs-coordinator-move",
+                "a known defect of KafkaJS 2.2.4, whose sendOffsets(), commit() and abort() throw if a coordinator \
+                 moves. Repeat sendOffsets(). After the others, exit or create a new producer.",
+            ),
+            Self::StaleLeader => (
+                "aiokafka-stale-leader",
+                "a known defect of aiokafka 0.14.0, which asks a former leader for offsets until its metadata \
+                 expires, by default after five minutes. Set metadata_max_age_ms=5000 for the consumer.",
+            ),
             Self::RebootstrapHang => (
                 "librdkafka-rebootstrap",
-                "a known defect of librdkafka 2.16, which blocks in a transaction after it has bootstrapped again. \
+                "a known defect of librdkafka 2.16 and 2.17, which blocks in a transaction after it has bootstrapped again. \
                  Set metadata.recovery.strategy=none.",
             ),
         }

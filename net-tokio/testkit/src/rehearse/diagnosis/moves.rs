@@ -6,12 +6,14 @@ use verdict_core::error::ErrorCode;
 use verdict_core::wire::code_name;
 
 use super::{Cause, Examination, describe, label, losses};
-use crate::fault_injection::Event;
+use crate::fault_injection::{Event, RequestInfo};
 use crate::rehearse::process::{ProcessNumber, ProcessRole};
 use crate::rehearse::traffic::{SentBatch, Write, WriteContents, key_of};
 
 /// A client that has not sent a rejected batch again after this time is not going to.
 const RETRY_TIME_US: u64 = 5_000_000;
+/// A client that refreshes its metadata finds a new leader with fewer attempts.
+const REPEATED_REJECTIONS: usize = 20;
 
 fn has_failed_with(write: &Write, code: ErrorCode) -> bool {
     write.response.is_some_and(|(_, found)| found == code.code())
@@ -23,33 +25,65 @@ impl<'a> Examination<'a> {
         software.any(|(name, version)| name.contains("rdkafka") || version.contains("rdkafka"))
     }
 
-    /// Looks for a consumer whose last OffsetFetch missed its coordinator, so that it never fetches.
-    pub(super) fn explain_idle_consumer(&mut self) -> Option<Cause> {
+    /// KafkaJS and aiokafka report no software name, and the default client id identifies the latter.
+    fn may_be_kafkajs(&self, request: &RequestInfo) -> bool {
+        self.result.traffic.software.is_empty() && !request.client.starts_with("aiokafka")
+    }
+
+    /// Returns a request that missed its coordinator, after which its process sent no other of that API.
+    fn unretried(&self, apis: &[&str]) -> Option<(ProcessNumber, &'a RequestInfo)> {
         let mut last = BTreeMap::new();
         for timed in &self.result.events {
             if let Event::Response { request, error, .. } = &timed.event
-                && request.api == "OffsetFetch"
+                && apis.contains(&request.api)
+                && let Some(process) = self.result.traffic.senders.get(&key_of(request))
             {
-                let process = self.result.traffic.senders.get(&key_of(request));
-                last.insert((&request.group, &request.client), (process, request, error));
+                last.insert((*process, &request.client, request.api), (request, error));
             }
         }
-        let moved = code_name(ErrorCode::NotCoordinator.code());
-        let (process, request, _) = last.into_values().find(|it| it.2.as_ref() == Some(&moved))?;
-        let process = process.filter(|_| self.is_librdkafka())?;
-        self.evidence.push(format!(
-            "OffsetFetch #{} of process {process} failed with {moved}, and was not sent again",
-            request.nth
-        ));
-        Some(Cause::OffsetFetchNotRetried)
+        let moved = Some(code_name(ErrorCode::NotCoordinator.code()));
+        last.into_iter().rfind(|(_, (_, error))| **error == moved).map(|(key, (it, _))| (key.0, it))
     }
 
-    /// Looks for a defect that makes a call of the producer fail or block.
-    pub(super) fn explain_client_failure(&mut self) -> Option<Cause> {
-        if !self.is_librdkafka() {
+    fn add_unretried(&mut self, (process, request): (ProcessNumber, &RequestInfo)) {
+        self.evidence.push(format!(
+            "{} #{} of process {process} failed with NOT_COORDINATOR, and was not sent again",
+            request.api, request.nth
+        ));
+    }
+
+    /// Looks for a consumer that never starts to fetch after a move.
+    pub(super) fn explain_idle_consumer(&mut self) -> Option<Cause> {
+        if self.is_librdkafka() {
+            let found = self.unretried(&["OffsetFetch"]).filter(|it| !self.was_replaced(it.0))?;
+            self.add_unretried(found);
+            return Some(Cause::OffsetFetchNotRetried);
+        }
+        let latest = self.result.events.iter().rev().filter_map(|timed| match &timed.event {
+            Event::Response { request, error, .. } if request.api == "ListOffsets" => Some(error),
+            _ => None,
+        });
+        let moved = Some(code_name(ErrorCode::NotLeaderOrFollower.code()));
+        let count = latest.take_while(|error| **error == moved).count();
+        if count < REPEATED_REJECTIONS || !self.result.traffic.software.is_empty() {
             return None;
         }
-        self.explain_fatal_abort().or_else(|| self.explain_stalled_abort())
+        self.evidence
+            .push(format!("the last {count} ListOffsets requests went to a former leader"));
+        Some(Cause::StaleLeader)
+    }
+
+    /// Looks for a defect that makes a call of the client fail or block.
+    pub(super) fn explain_client_failure(&mut self) -> Option<Cause> {
+        if !self.is_librdkafka() {
+            let found = self.unretried(&["AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"]);
+            self.add_unretried(found.filter(|it| self.may_be_kafkajs(it.1))?);
+            return Some(Cause::CoordinatorMoveThrows);
+        }
+        self.explain_fatal_abort().or_else(|| self.explain_stalled_abort()).or_else(|| {
+            self.add_unretried(self.unretried(&["OffsetFetch"])?);
+            Some(Cause::OffsetFetchNotRetried)
+        })
     }
 
     fn explain_fatal_abort(&mut self) -> Option<Cause> {
@@ -78,17 +112,21 @@ impl<'a> Examination<'a> {
     }
 
     fn explain_stalled_abort(&mut self) -> Option<Cause> {
-        let (index, rejected) = self.abandoned_write(|write| write.request.id.is_some())?;
-        let mut later =
-            self.writes()[index + 1..].iter().filter(|it| it.process == rejected.process);
-        let is_soon = |at_us: u64| at_us.saturating_sub(rejected.at_us) < RETRY_TIME_US;
-        let end_us = self.end_of(rejected.process);
-        if later.any(|write| is_soon(write.at_us) && write.batches().is_empty()) || is_soon(end_us)
-        {
-            return None;
-        }
+        let writes = self.writes();
+        let (rejected, _) = writes.iter().zip(1..).find(|(write, next)| {
+            let mut later = writes[*next..].iter();
+            let next =
+                later.find(|it| it.process == write.process && it.request.id == write.request.id);
+            let next_us = next.map_or_else(|| self.end_of(write.process), |it| it.at_us);
+            write.request.id.is_some()
+                && has_failed_with(write, ErrorCode::NotLeaderOrFollower)
+                && next_us.saturating_sub(write.at_us) > RETRY_TIME_US
+                && next.is_none_or(|it| {
+                    matches!(it.contents, WriteContents::EndTxn { is_commit: false })
+                })
+        })?;
         self.evidence.push(format!(
-            "{}, and the producer neither sent it again nor aborted",
+            "{}, and the producer did not send it again, nor abort within 5 s",
             describe(rejected)
         ));
         Some(Cause::StalledAbort)
@@ -96,12 +134,8 @@ impl<'a> Examination<'a> {
 
     /// Looks for a rejected part of a send to several brokers, after which the program went on.
     pub(super) fn explain_torn_send(&mut self) -> Option<Cause> {
-        // KafkaJS and aiokafka report no software name, and the default client id identifies the latter.
-        if !self.result.traffic.software.is_empty() {
-            return None;
-        }
         let (index, rejected) =
-            self.abandoned_write(|write| !write.request.client.starts_with("aiokafka"))?;
+            self.abandoned_write(|write| self.may_be_kafkajs(&write.request))?;
         let writes = self.writes();
         let is_own = |write: &&Write| write.process == rejected.process;
         let before = writes[..index].iter().rev().filter(is_own).take(1);

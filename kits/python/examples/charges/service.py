@@ -5,7 +5,7 @@ import os
 from urllib.request import Request, urlopen
 
 import psycopg
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, KafkaException
 
 database = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
 database.execute("CREATE TABLE IF NOT EXISTS paid (id text PRIMARY KEY)")
@@ -16,8 +16,10 @@ consumer.subscribe(["orders"])
 # Any exception ends the process, and its supervisor starts it again.
 while True:
     message = consumer.poll(0.5)
-    if message is None or message.error():
+    if message is None:
         continue
+    if message.error():
+        raise KafkaException(message.error())
     order = json.loads(message.value() or "{}")
     if not database.execute("SELECT 1 FROM paid WHERE id = %s", [order["id"]]).fetchone():
         headers = {"Idempotency-Key": order["id"]} if os.environ.get("FIXED") else {}

@@ -3,7 +3,7 @@
 import json
 import os
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer
 
 config = {"bootstrap.servers": os.environ["BROKERS"], "metadata.recovery.strategy": "none"}
 producer = Producer({**config, "transactional.id": "receipts"})
@@ -16,8 +16,10 @@ consumer.subscribe(["orders"])
 # Any exception ends the process, and its supervisor starts it again.
 while True:
     message = consumer.poll(0.5)
-    if message is None or message.error():
+    if message is None:
         continue
+    if message.error():
+        raise KafkaException(message.error())
     order = json.loads(message.value() or "{}")
     print("charging", order["id"])
     producer.begin_transaction()

@@ -393,7 +393,7 @@ impl NodeDriver {
         if self.cluster_io.is_some() { self.read_clocks() } else { input }
     }
 
-    /// Reads the clocks for the next call of the node, and tells it how far a test has advanced them.
+    /// Reads the clocks for the next call of the node, and passes it the time that a test has skipped.
     fn read_clocks(&mut self) -> Now {
         let (now, ahead) = self.clock.now_and_ahead();
         if !ahead.is_zero() {

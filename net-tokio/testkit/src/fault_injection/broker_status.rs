@@ -13,7 +13,7 @@ pub(super) enum BrokerStage {
     Down,
     Starting,
     Ready,
-    /// It has been told to shut down, or has been killed.
+    /// It is shutting down, or has been killed.
     Stopping,
     /// A single broker failed to start for this reason, and stays down until the test restarts it.
     Failed(String),

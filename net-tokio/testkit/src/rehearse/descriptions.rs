@@ -91,7 +91,7 @@ pub(super) fn describe_fault(fault: &Fault) -> String {
 
 /// Describes a move, a crash or a shutdown.
 fn describe_cluster_change(fault: &Fault, when: &str) -> Option<String> {
-    let (broker, verb, downtime) = match fault.action()? {
+    let (broker, event, downtime) = match fault.action()? {
         FaultAction::Move(role, to) => {
             let to = to.map_or("the next broker".to_owned(), |to| to.to_string());
             return Some(format!("{role} moved to {to} {when}"));
@@ -102,8 +102,8 @@ fn describe_cluster_change(fault: &Fault, when: &str) -> Option<String> {
     };
     let broker = broker.map_or("the broker".to_owned(), |broker| broker.to_string());
     Some(match downtime.as_secs_f64() {
-        seconds @ 1.0.. => format!("{broker} {verb} {when} and was down for {seconds} s"),
-        _ => format!("{broker} {verb} {when}"),
+        seconds @ 1.0.. => format!("{broker} {event} {when} and was down for {seconds} s"),
+        _ => format!("{broker} {event} {when}"),
     })
 }
 

@@ -34,11 +34,17 @@ impl<'a> Examination<'a> {
     fn unretried(&self, apis: &[&str]) -> Option<(ProcessNumber, &'a RequestInfo)> {
         let mut last = BTreeMap::new();
         for timed in &self.result.events {
-            if let Event::Response { request, error, .. } = &timed.event
-                && apis.contains(&request.api)
-                && let Some(process) = self.result.traffic.senders.get(&key_of(request))
-            {
-                last.insert((*process, &request.client, request.api), (request, error));
+            let Event::Response { request, error, .. } = &timed.event else { continue };
+            let Some(&process) = self.result.traffic.senders.get(&key_of(request)) else {
+                continue;
+            };
+            if apis.contains(&request.api) {
+                last.insert((process, &request.client, request.api), (request, error));
+            } else if request.api == "InitProducerId" {
+                // The program has handled the error of its producer by creating another.
+                last.retain(|key, (it, _): &mut (&RequestInfo, _)| {
+                    key.0 != process || it.id.is_none()
+                });
             }
         }
         let moved = Some(code_name(ErrorCode::NotCoordinator.code()));

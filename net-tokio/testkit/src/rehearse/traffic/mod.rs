@@ -15,6 +15,9 @@ pub(super) use self::observer::{FiredFault, TrafficTap};
 use super::process::ProcessNumber;
 use crate::fault_injection::RequestInfo;
 
+/// The default of `max.block.ms`, after which a call of the Java producer has failed.
+const JAVA_CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Identifies a request by its client, API and number.
 pub(super) type RequestKey = (Arc<str>, &'static str, u64);
 
@@ -269,8 +272,11 @@ impl Traffic {
             write.process == withheld.process
                 && matches!(write.contents, WriteContents::EndTxn { .. })
         };
-        Duration::from_micros(retry.at_us.saturating_sub(withheld.at_us))
-            < self.withheld_retries_time
+        // Kafka Streams repeats a failed call with the same producer, and one failure is the fault.
+        let is_java = self.software.iter().any(|(name, _)| name == "apache-kafka-java");
+        let limit =
+            self.withheld_retries_time.min(if is_java { JAVA_CALL_TIMEOUT } else { Duration::MAX });
+        Duration::from_micros(retry.at_us.saturating_sub(withheld.at_us)) < limit
             && has_same_id(&retry)
             && self.writes[first..=index].iter().filter(has_same_id).all(is_repetition)
     }
@@ -333,6 +339,19 @@ mod tests {
     fn retries_of_a_withheld_commit_are_withheld_for_a_limited_time() {
         assert!(is_withheld(&[commit(), Write { at_us: 999_999, ..commit() }]));
         assert!(!is_withheld(&[commit(), Write { at_us: 1_000_000, ..commit() }]));
+    }
+
+    #[test]
+    fn java_producer_gets_a_response_once_its_call_has_failed() {
+        let retry = |seconds: u64| Write { at_us: seconds * 1_000_000, ..commit() };
+        let traffic = Traffic {
+            writes: vec![commit(), retry(30), retry(61)],
+            withheld_end: Some(0),
+            withheld_retries_time: Duration::from_secs(130),
+            software: [("apache-kafka-java".to_owned(), "4.1.1".to_owned())].into(),
+            ..Traffic::default()
+        };
+        assert_eq!([1, 2].map(|index| traffic.repeats_withheld_end(index)), [true, false]);
     }
 
     #[test]

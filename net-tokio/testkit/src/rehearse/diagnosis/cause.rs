@@ -30,6 +30,7 @@ pub(in crate::rehearse) enum Cause {
     OffsetFetchNotRetried,
     CoordinatorMoveThrows,
     StaleLeader,
+    StreamsSkipsAfterTimeout,
 }
 
 impl Cause {
@@ -164,6 +165,11 @@ impl Cause {
                 "aiokafka-stale-leader",
                 "a known defect of aiokafka 0.14.0, which asks a former leader for offsets until its metadata \
                  expires, by default after five minutes. Set metadata_max_age_ms=5000 for the consumer.",
+            ),
+            Self::StreamsSkipsAfterTimeout => (
+                "streams-skips-after-commit-timeout",
+                "a known defect of Kafka Streams 4.1.1, which skips the records that it has fetched when a commit \
+                 times out. Restart it after a TaskCorruptedException, or raise the producer's max.block.ms.",
             ),
             Self::RebootstrapHang => (
                 "librdkafka-rebootstrap",

@@ -57,6 +57,7 @@ pub(super) fn diagnose(plan: &RehearsalPlan, faults: &[Fault], result: &RunResul
         RunOutcome::CheckFailed(..) => run.explain_failed_check(),
         RunOutcome::Hung(_) => run
             .explain_hang()
+            .or_else(|| run.explain_streams_timeout())
             .or_else(|| run.explain_idle_consumer())
             .or_else(|| run.explain_client_failure()),
         RunOutcome::Failed(_) | RunOutcome::Passed => run.explain_client_failure(),
@@ -274,6 +275,22 @@ impl<'a> Examination<'a> {
             matches!((it.role, &it.kind), (ProcessRole::Program(_), ProcessEventKind::Started))
         };
         events.iter().skip_while(|it| !has_ended(it)).any(is_start)
+    }
+
+    /// Looks for a stream thread that wrote nothing after it had waited too long for its commit.
+    fn explain_streams_timeout(&mut self) -> Option<Cause> {
+        let mut ends = self.writes().iter().rev().take_while(|it| {
+            matches!(it.contents, WriteContents::EndTxn { is_commit: true })
+                && it.request.client.contains("-StreamThread-")
+        });
+        let withheld = ends.find(|it| it.is_response_lost)?;
+        let has_rejoined = self.result.traffic.processes[&withheld.process].assignments_us.last();
+        has_rejoined.filter(|at_us| **at_us > withheld.at_us)?;
+        self.evidence.push(format!(
+            "{}; the thread then rejoined its group, and wrote no record",
+            describe(withheld)
+        ));
+        Some(Cause::StreamsSkipsAfterTimeout)
     }
 
     fn explain_hang(&mut self) -> Option<Cause> {

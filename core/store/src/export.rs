@@ -5,13 +5,14 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::files::checkpoint::{CheckpointImage, LogImage, SegmentImage};
 use super::files::{self, LogFileKind, SEGMENT_KINDS};
 use super::journal::end_marker::JournalState;
-use super::journal::frame::{FrameScanResult, FrameScanner};
+use super::journal::reader::JournalReader;
 use crate::types::{Offset, PartitionId, TopicPartition};
 
 /// The reason why a directory cannot be exported.
@@ -71,50 +72,60 @@ pub struct ExportedLog {
     pub empty_files: Vec<String>,
 }
 
-/// Returns the logs of a data directory, given the contents of its checkpoint and journal files.
-///
-/// The remains of a failed journal write count as turns, because only the journal state shows that
-/// the broker stopped cleanly after that write.
-///
-/// # Errors
-/// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
-pub fn logs(checkpoints: &[Bytes], journals: Vec<Bytes>) -> Result<Vec<ExportedLog>, ExportError> {
-    logs_with_state(checkpoints, journals, &[])
-}
+/// Reads a position and a length of a file in a data directory. A missing file is empty.
+pub type ReadFile<'a, E> = dyn FnMut(&str, u64, u32) -> Result<Bytes, E> + 'a;
 
-/// Like [`logs`], with the contents of [`JOURNAL_STATE_FILE`], which may be empty or corrupt.
+/// Returns the logs of a data directory, or the reason why it cannot be exported.
 ///
 /// # Errors
-/// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
-#[doc(hidden)]
-pub fn logs_with_state(
-    checkpoints: &[Bytes],
-    journals: Vec<Bytes>,
-    state: &[u8],
-) -> Result<Vec<ExportedLog>, ExportError> {
-    let images = checkpoints.iter().filter_map(|bytes| CheckpointImage::decode(bytes));
-    let image = images.max_by_key(|image| image.sequence).ok_or(ExportError::NoCheckpoint)?;
-    let clean_stop = JournalState::decode(state).filter(|state| {
+/// Returns the error of a read.
+pub fn logs<E>(read: &mut ReadFile<'_, E>) -> Result<Result<Vec<ExportedLog>, ExportError>, E> {
+    let mut images = Vec::new();
+    for name in files::CHECKPOINTS {
+        images.extend(CheckpointImage::decode(&read(name, 0, u32::MAX)?));
+    }
+    let Some(image) = images.into_iter().max_by_key(|image| image.sequence) else {
+        return Ok(Err(ExportError::NoCheckpoint));
+    };
+    let state = read(files::JOURNAL_STATE, 0, JournalState::BYTES)?;
+    let clean_stop = JournalState::decode(&state).filter(|state| {
         state.is_clean && state.generation >= image.generation && state.previous <= image.sequence
     });
-    for journal in journals {
-        let mut scan = FrameScanner::default();
-        scan.push(journal);
-        while let FrameScanResult::JournalFrame(frame) = scan.next_frame() {
+    for name in files::JOURNAL {
+        let mut read = |position, length| read(name, position, length);
+        let mut journal = JournalReader::new(&mut read, 0);
+        while let Some((frame, _)) = journal.next_frame()? {
             // A failed write can leave valid frames. Recovery ignores them after a clean shutdown.
             let is_before_stop =
                 clean_stop.is_some_and(|state| frame.stamp.generation <= state.generation);
             let is_covered = is_before_stop || frame.stamp.sequence <= image.sequence;
             if !is_covered && !frame.entries.is_empty() {
-                return Err(ExportError::NotStopped);
+                return Ok(Err(ExportError::NotStopped));
             }
         }
     }
     // Only a shutdown replaces the extended snapshots, which Apache Kafka cannot read.
     if image.logs.iter().any(|log| log.snapshot.is_some_and(|it| it.offset != log.log_end)) {
-        return Err(ExportError::NotStopped);
+        return Ok(Err(ExportError::NotStopped));
     }
-    Ok(image.logs.into_iter().map(ExportedLog::from).collect())
+    Ok(Ok(image.logs.into_iter().map(ExportedLog::from).collect()))
+}
+
+/// Like [`logs`], for a directory whose files are in memory.
+///
+/// # Errors
+/// [`ExportError`] if there is no readable checkpoint, or the journal has later turns.
+#[doc(hidden)]
+pub fn logs_in_memory(
+    mut file: impl FnMut(&str) -> Bytes,
+) -> Result<Vec<ExportedLog>, ExportError> {
+    let Ok(result) = logs::<Infallible>(&mut |name, position, length| {
+        let mut bytes = file(name);
+        bytes.advance(bytes.len().min(usize::try_from(position).unwrap_or(usize::MAX)));
+        bytes.truncate(length as usize);
+        Ok(bytes)
+    });
+    result
 }
 
 impl From<LogImage> for ExportedLog {

@@ -24,10 +24,10 @@ pub(crate) fn identify_directory(files: &mut FileIo<'_>) -> Result<SourceId, Cop
     if id.is_complete() {
         return Ok(id);
     }
-    let capture = Capture::read(files, &mut CheckpointReader::default())?;
+    let capture = Capture::read(files, &mut CheckpointReader::default(), 0)?;
     // A checkpoint may have moved the records out of the journal since the first read.
     read_segments(files, &mut id)?;
-    for entry in &capture.entries {
+    for entry in capture.entries() {
         if let JournalEntry::Append { id: PartitionId::METADATA, block } = entry {
             let parts: Vec<Bytes> = block.bytes().cloned().collect();
             read_batches(batch::join(&parts), &mut id);

@@ -9,6 +9,7 @@
 
 mod capture;
 mod identify;
+mod journal_tail;
 mod plan;
 mod segment;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use verdict_collections::ChunkSet;
 
 use self::capture::{Capture, CheckpointReader};
 pub(crate) use self::identify::identify_directory;
+use self::journal_tail::LARGE_CHUNK_BYTES;
 use self::plan::{LogPlan, SmallFile, plan_logs};
 use self::segment::copy_segment;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
@@ -33,8 +35,6 @@ use verdict_store::files;
 
 /// The chunk size of indexes and snapshots. Only the last chunk of an index changes as it grows.
 const SMALL_CHUNK_BYTES: usize = 64 << 10;
-/// The chunk size of the journal and the checkpoint.
-const LARGE_CHUNK_BYTES: usize = 1 << 20;
 
 /// Fails unless a broker has used the directory.
 pub(crate) fn ensure_data_directory(files: &mut FileIo<'_>) -> Result<(), BackupError> {
@@ -50,11 +50,24 @@ pub(crate) fn copy_directory(
     files: &mut FileIo<'_>,
     writer: &mut BackupWriter<'_, '_>,
 ) -> Result<Attempt, CopyError> {
+    if let Some(attempt) = try_copy(files, writer, writer.piece_bytes)? {
+        return Ok(attempt);
+    }
+    Ok(try_copy(files, writer, u64::MAX)?.expect("the journal was kept in memory"))
+}
+
+/// Returns `None` if the broker has reused a journal file whose frames exceeded `kept_bytes_max`.
+fn try_copy(
+    files: &mut FileIo<'_>,
+    writer: &mut BackupWriter<'_, '_>,
+    kept_bytes_max: u64,
+) -> Result<Option<Attempt>, CopyError> {
     let names = list_root(files)?;
     let mut checkpoints = CheckpointReader::default();
-    let capture = Capture::read(files, &mut checkpoints)?;
+    let mut capture = Capture::read(files, &mut checkpoints, kept_bytes_max)?;
     let logs = plan_logs(&capture)?;
-    let journal_bytes = capture.journals.iter().map(|journal| journal.len() as u64).sum::<u64>();
+    let journal_bytes =
+        capture.tails.iter().map(|it| it.range().end - it.range().start).sum::<u64>();
     writer.expect_bytes(journal_bytes + logs.iter().map(LogPlan::bytes).sum::<u64>());
     let partitions = logs.iter().filter(|log| log.id != PartitionId::METADATA).count();
     let mut attempt = Attempt { partitions, ..Attempt::default() };
@@ -63,16 +76,16 @@ pub(crate) fn copy_directory(
         let copied = attempt.tolerate(copy_small_file(files, writer, snapshot))?;
         attempt.files.extend(copied);
     }
+    for tail in &mut capture.tails {
+        let Some(copied) = tail.copy(files, writer)? else { return Ok(None) };
+        attempt.files.push(copied);
+    }
     for log in &logs {
         let copied = attempt.tolerate(copy_log(files, writer, &mut checkpoints, log))?;
         attempt.files.extend(copied.into_iter().flatten());
     }
     if !attempt.problems.is_empty() {
-        return Ok(attempt);
-    }
-    for (name, journal) in files::JOURNAL.into_iter().zip(&capture.journals) {
-        attempt.files.push(writer.add_file(name, journal, LARGE_CHUNK_BYTES)?);
-        writer.advance(journal.len() as u64);
+        return Ok(Some(attempt));
     }
     for name in files::CHECKPOINTS {
         attempt.files.push(writer.add_file(name, &capture.checkpoint.bytes, LARGE_CHUNK_BYTES)?);
@@ -85,7 +98,7 @@ pub(crate) fn copy_directory(
     attempt
         .warnings
         .extend(unknown.map(|name| format!("{name} is not a log of this broker and was skipped")));
-    Ok(attempt)
+    Ok(Some(attempt))
 }
 
 fn copy_log(

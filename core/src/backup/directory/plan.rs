@@ -88,7 +88,7 @@ pub(super) fn plan_logs(capture: &Capture) -> Result<Vec<LogPlan>, BackupError> 
     for image in &capture.checkpoint.image.logs {
         add(&mut logs, image.clone(), false);
     }
-    for entry in &capture.entries {
+    for entry in capture.entries() {
         match (entry, logs.get_mut(&entry.id())) {
             (JournalEntry::Create { id, topic, segment_bytes }, _) => {
                 add(&mut logs, LogImage::empty(*id, topic.clone(), *segment_bytes), true);

@@ -10,7 +10,6 @@ use crate::io::Input;
 use crate::metadata::{IdGenerator, MetadataImage, MetadataImageConfig};
 use crate::node::testing::TestNode;
 use crate::store::export::{self, JOURNAL_FILES};
-use crate::store::import::CHECKPOINT_FILES;
 use crate::store::maintenance::{read_metadata, recover, repair};
 use crate::types::PartitionId;
 
@@ -168,8 +167,8 @@ fn lost_journal_is_repaired_after_a_snapshot() {
 fn directory_can_be_exported_after_an_offline_recovery() {
     let mut node = start();
     let is_exportable = |node: &TestNode| {
-        let read = |name| node.files.get(name).cloned().unwrap_or_default().into();
-        export::logs(&CHECKPOINT_FILES.map(read), JOURNAL_FILES.map(read).into()).is_ok()
+        export::logs_in_memory(|name| node.files.get(name).cloned().unwrap_or_default().into())
+            .is_ok()
     };
     assert!(!is_exportable(&node));
     recover(&mut |op| node.files.perform(op), NO_TIME).unwrap();

@@ -11,6 +11,7 @@
 mod crc;
 pub mod end_marker;
 pub mod frame;
+pub mod reader;
 pub mod search;
 
 use alloc::collections::VecDeque;

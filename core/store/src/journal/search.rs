@@ -1,6 +1,7 @@
 //! Finds the valid frames and trailers anywhere in a journal file, including after invalid bytes.
 
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use bytes::Bytes;
 
@@ -54,6 +55,8 @@ fn may_have_stale_magic(position: u64) -> bool {
 pub struct FoundFrames {
     pub runs: Vec<FrameRun>,
     pub trailers: Vec<WriteTrailer>,
+    /// The stated extent of the first accepted frame that continues after the searched bytes.
+    pub(crate) unfinished: Option<Range<u64>>,
 }
 
 /// Searches `bytes`, which begin at `position` in their file, for the accepted generations.
@@ -77,6 +80,11 @@ pub fn search(bytes: &Bytes, position: u64, accepts: impl Fn(u64) -> bool) -> Fo
         let mut scan = FrameScanner::default();
         let mut frames = Vec::new();
         if FrameScanner::peek(rest).is_some_and(|stamp| accepts(stamp.generation)) {
+            let size = FrameScanner::stated_size(rest).expect("the header is complete");
+            if size > rest.len() as u64 {
+                let start = position + at as u64;
+                found.unfinished.get_or_insert(start..start + size);
+            }
             scan.push(bytes.slice(at..));
             while let FrameScanResult::JournalFrame(frame) = scan.next_frame() {
                 frames.push(frame);
@@ -97,7 +105,7 @@ pub fn search(bytes: &Bytes, position: u64, accepts: impl Fn(u64) -> bool) -> Fo
 /// later write confirms it. Any other frame may be left from a turn that failed.
 pub(crate) fn persisted_batches(file: &Bytes, id: PartitionId) -> Vec<LogBatch> {
     let mut batches = Vec::new();
-    let FoundFrames { runs, trailers } = search(file, 0, |_| true);
+    let FoundFrames { runs, trailers, .. } = search(file, 0, |_| true);
     for run in runs {
         let last = run.frames.last().map(|frame| (frame.stamp.generation, frame.stamp.sequence));
         let trailer = trailers.iter().find(|it| Some((it.generation, it.last)) == last);

@@ -322,8 +322,5 @@ fn export_rejects_later_turns_if_the_state_is_from_an_earlier_clean_stop() {
 
 /// Export accepts a directory only if its checkpoint covers the whole journal.
 fn exportable(world: &World) -> Result<(), ExportError> {
-    let read = |name: &str| Bytes::copy_from_slice(world.disk.file(name).unwrap());
-    let checkpoints = files::CHECKPOINTS.map(read);
-    let journals = files::JOURNAL.map(read).into();
-    export::logs_with_state(&checkpoints, journals, &read(files::JOURNAL_STATE)).map(drop)
+    export::logs_in_memory(|name| Bytes::copy_from_slice(world.disk.file(name).unwrap())).map(drop)
 }

@@ -1,16 +1,12 @@
 //! Reads the data directory of a stopped broker.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
-use bytes::Bytes;
-use verdict_core::store::export::{
-    ExportedFile, ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state,
-};
-use verdict_core::store::import::CHECKPOINT_FILES;
+use verdict_core::store::export::{ExportedFile, ExportedLog};
 use verdict_core::store::maintenance::read_metadata;
 use verdict_core::types::METADATA_TOPIC;
-use verdict_server::storage::{DataDir, DiskFiles, FileSystem};
+use verdict_server::storage::{DataDir, DiskFiles, FileSystem, stopped_logs};
 
 use super::ExportFailure;
 use crate::import::{ImportFailure, MigratedMetadata};
@@ -48,15 +44,8 @@ impl OfflineDataDir {
 }
 
 fn read_logs(root: &Path) -> Result<Vec<ExportedLog>, ExportFailure> {
-    let read = |name: &str| match fs::read(root.join(name)) {
-        Ok(bytes) => Ok(Bytes::from(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
-        Err(error) => Err(ImportFailure::io(&root.join(name))(error)),
-    };
-    let checkpoints: Vec<Bytes> =
-        CHECKPOINT_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
-    let journals = JOURNAL_FILES.map(read).into_iter().collect::<Result<_, _>>()?;
-    logs_with_state(&checkpoints, journals, &read(JOURNAL_STATE_FILE)?)
+    stopped_logs(root)
+        .map_err(|(path, error)| ImportFailure::io(&path)(error))?
         .map_err(|error| ExportFailure::NotWhole { path: root.to_owned(), error })
 }
 

@@ -4,9 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use verdict_core::store::export::{JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state};
-use verdict_core::store::import::{CHECKPOINT_FILES, folder_name};
+use verdict_core::store::import::folder_name;
 use verdict_core::types::PartitionId;
 
 /// The files that show that Verdict has used a directory: the journal and the checkpoints.
@@ -53,12 +51,7 @@ fn is_modified_by_kafka(root: &Path) -> bool {
     if !root.join(META_PROPERTIES).exists() {
         return false;
     }
-    let read = |name: &str| Bytes::from(std::fs::read(root.join(name)).unwrap_or_default());
-    let checkpoints = CHECKPOINT_FILES.map(read);
-    let journals = JOURNAL_FILES.map(read).to_vec();
-    let Ok(logs) = logs_with_state(&checkpoints, journals, &read(JOURNAL_STATE_FILE)) else {
-        return false;
-    };
+    let Ok(Ok(logs)) = super::stopped_logs(root) else { return false };
     let Some(metadata) = logs.iter().find(|log| log.id == PartitionId::METADATA) else {
         return false;
     };

@@ -15,6 +15,7 @@ mod kafka_dir;
 mod kafka_lock;
 #[doc(hidden)]
 pub mod private_files;
+mod stopped_logs;
 mod sync_all;
 mod write_back;
 
@@ -37,6 +38,8 @@ pub use self::io_hints::IoHints;
 pub(crate) use self::io_hints::{LARGE_CHUNK_BYTES, WriteBackPolicy};
 pub use self::kafka_dir::{UNFINISHED_IMPORT, is_verdict_dir};
 pub use self::kafka_lock::{LockKind, try_kafka_lock};
+#[doc(hidden)]
+pub use self::stopped_logs::stopped_logs;
 
 /// Performs file operations. Several I/O workers call it concurrently.
 pub trait FileSystem: Send + Sync + 'static {

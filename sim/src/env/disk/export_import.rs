@@ -5,9 +5,7 @@ use bytes::Bytes;
 use verdict_collections::ChunkMap;
 use verdict_core::batch;
 use verdict_core::io::FilePath;
-use verdict_core::store::export::{
-    ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE, logs_with_state,
-};
+use verdict_core::store::export::{ExportedLog, logs_in_memory};
 use verdict_core::store::import::{
     CHECKPOINT_FILES, CopiedLog, ImportedLog, KafkaLog, LogFolder, checkpoint, describe,
     folder_name, log_name,
@@ -42,9 +40,7 @@ fn replay_txn_log(summary: &mut TxnSummary, dir: &LogDirCopy) {
 impl SimDisk {
     /// Returns the logs of a stopped node, as `verdict export` finds them.
     pub(crate) fn logs(&self) -> Result<Vec<ExportedLog>, String> {
-        let file = |name: &str| Bytes::copy_from_slice(self.bytes(name));
-        let state = self.bytes(JOURNAL_STATE_FILE);
-        logs_with_state(&CHECKPOINT_FILES.map(file), JOURNAL_FILES.map(file).into(), state)
+        logs_in_memory(|name| Bytes::copy_from_slice(self.bytes(name)))
             .map_err(|error| format!("failed to export the logs: {error}"))
     }
 

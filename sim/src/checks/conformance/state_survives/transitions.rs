@@ -16,7 +16,7 @@ use verdict_core::io::{ConnId, FileOp, FileOutcome, Input, IoQueue};
 use verdict_core::metadata::DeclaredTopics;
 use verdict_core::metadata::import::{KafkaMetadata, metadata_segment};
 use verdict_core::node::Node;
-use verdict_core::store::export::{self, ExportedLog, JOURNAL_FILES, JOURNAL_STATE_FILE};
+use verdict_core::store::export::{self, ExportedLog, JOURNAL_FILES};
 use verdict_core::store::import::{
     self, CHECKPOINT_FILES, CopiedLog, FileChange, ImportedLog, KafkaLog, LogFolder,
 };
@@ -417,10 +417,8 @@ fn export(mut files: InMemoryFiles) -> CheckResult<Exported> {
         Ok(FileOutcome::Bytes(bytes)) => Some(bytes),
         _ => None,
     };
-    let [checkpoints, journals] = [CHECKPOINT_FILES, JOURNAL_FILES]
-        .map(|names| names.map(|name| read(name, u32::MAX).unwrap_or_default()));
-    let state = read(JOURNAL_STATE_FILE, u32::MAX).unwrap_or_default();
-    let logs = export::logs_with_state(&checkpoints, journals.into(), &state).map_err(failure)?;
+    let logs =
+        export::logs_in_memory(|name| read(name, u32::MAX).unwrap_or_default()).map_err(failure)?;
     let leader_epoch = logs.iter().map(|log| log.leader_epoch).max().unwrap_or(0);
     let logs = logs.into_iter().filter(|log| log.id != PartitionId::METADATA).map(|log| {
         let mut read = |name: &str, size| read(&format!("{}/{name}", log.topic), size as u32);

@@ -86,6 +86,7 @@ pub(super) fn append_all(
     };
     if produce.parts.len() > 1 && !produce.parts.iter().all(is_cached) {
         broker.store.unshare_open_turn();
+        broker.cluster.uncommitted.unshare_open_turn();
     }
     // The timeout applies only in a cluster, where an append may need confirmation from other
     // brokers. A standalone node always waits for its disk: the records would be persisted anyway,
@@ -107,21 +108,29 @@ fn is_suspect(broker: &ApiBroker, context: &RequestContext, part: &ProducePartit
     log.is_some_and(|log| log.may_reuse_sequence(batch.header()))
 }
 
-/// Decides whether the batches of a request share memory. A standalone broker's cache evicts them
-/// together, but a cluster keeps the batches of a quiet partition for longer than the others.
+/// Decides whether the batches of a request share memory. The cache evicts them together, but a cluster keeps
+/// them until a checkpoint, and counts only their own size. Those that it keeps even longer are copied then.
 fn prepare_buffers(broker: &ApiBroker, parts: &mut [ProducePartitionStatus]) -> CopyBuffer {
     if parts.len() == 1 {
         return CopyBuffer::default();
     }
-    let batches = parts.iter_mut().filter_map(|part| match (&mut part.records, part.id) {
-        (ValidatedRecords::Batch(batch), Some(_)) => Some(batch),
-        _ => None,
-    });
-    if broker.mode.is_clustered() {
-        batches.filter(|batch| is_stored_shared(batch.size())).for_each(CheckedBatch::unshare);
-        return CopyBuffer::default();
+    let sizes =
+        parts.iter().filter(|part| part.id.is_some()).filter_map(|part| Some(part.batch()?.size()));
+    if !broker.mode.is_clustered() {
+        return CopyBuffer::for_batches(sizes);
     }
-    CopyBuffer::for_batches(batches.map(|batch| batch.size()))
+    // A large batch would also keep the originals of the small ones in memory.
+    let copied_bytes: usize = sizes.clone().filter(|size| !is_stored_shared(*size)).sum();
+    if copied_bytes > sizes.sum::<usize>() / 16 {
+        for part in parts {
+            if let ValidatedRecords::Batch(batch) = &mut part.records
+                && is_stored_shared(batch.size())
+            {
+                batch.unshare();
+            }
+        }
+    }
+    CopyBuffer::default()
 }
 
 /// Delays the response for a rejected batch until its partition has been added to the transaction,

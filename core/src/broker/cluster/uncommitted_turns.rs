@@ -117,6 +117,15 @@ impl UncommittedTurns {
         self.open_changes.push(change);
     }
 
+    /// Copies the batches of the open turn, so that they do not keep their request in memory.
+    pub(crate) fn unshare_open_turn(&mut self) {
+        for change in &mut self.open_changes {
+            if let crate::cluster::LogChange::Append(batch) = &mut change.what {
+                batch.unshare();
+            }
+        }
+    }
+
     /// Discards the unsubmitted changes to a partition. Removes and returns all actions that wait
     /// for the partition, oldest first.
     pub(super) fn take_waiting_for(

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::batch::{StoredBatch, batches};
+use crate::batch::{BatchHeader, StoredBatch, batches};
 use crate::cluster::batch_locations::BatchLocator;
 use crate::cluster::{Leadership, LogChange, SharedChange};
 use crate::codec::{RecordDecodeError, RecordReader};
@@ -97,10 +97,15 @@ pub(crate) fn take_batch(
     }
 }
 
-/// Gives a decoded batch its own buffer.
-pub(crate) fn unshare(batch: &mut StoredBatch) {
-    let copy = batches(Vec::from_iter(batch.parts()).concat().into()).next().and_then(Result::ok);
-    *batch = copy.expect("the batch was valid").into();
+/// Returns the batches whose records are a buffer of their own in the encoding of `changes`.
+pub(crate) fn shared_records(
+    changes: &[SharedChange],
+) -> impl Iterator<Item = (&BatchHeader, &[u8])> {
+    changes.iter().filter_map(|change| {
+        let LogChange::Append(batch) = &change.what else { return None };
+        let [_, records] = batch.as_parts();
+        (records.len() >= SHARED_BYTES_MIN).then_some((batch.header(), &records[..]))
+    })
 }
 
 /// Decodes changes.

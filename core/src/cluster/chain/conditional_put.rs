@@ -43,8 +43,11 @@ pub(crate) enum PutStep {
 
 impl ConditionalPut {
     pub(crate) fn new(key: String, header: ObjectHeader, content: Vec<Bytes>) -> Self {
-        let ObjectHeader { nonce, .. } = header;
-        let data = envelope::pack(header, content);
+        Self::of_packed(key, header.nonce, envelope::pack(header, content))
+    }
+
+    /// Creates the PUT of an object whose envelope has this nonce.
+    pub(crate) fn of_packed(key: String, nonce: u128, data: Vec<Bytes>) -> Self {
         Self {
             key,
             data,

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::batch::{BatchHeader, append_crc};
 use crate::cluster::Incarnation;
 use crate::codec::{RecordDecodeError, RecordReader};
 
@@ -84,6 +85,15 @@ pub(crate) const MISSING: &str = "is missing";
 
 /// Wraps `content` in a header and a checksum.
 pub(crate) fn pack(header: ObjectHeader, content: Vec<Bytes>) -> Vec<Bytes> {
+    pack_batches(header, content, core::iter::empty())
+}
+
+/// Like [`pack`], without reading the buffers of `content` that are the records of these batches.
+pub(crate) fn pack_batches<'a>(
+    header: ObjectHeader,
+    content: Vec<Bytes>,
+    batches: impl Iterator<Item = (&'a BatchHeader, &'a [u8])>,
+) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(HEAD_BYTES);
     head.put_u32(MAGIC);
     head.put_u8(header.kind as u8);
@@ -92,7 +102,7 @@ pub(crate) fn pack(header: ObjectHeader, content: Vec<Bytes>) -> Vec<Bytes> {
     let mut parts = Vec::with_capacity(content.len() + 2);
     parts.push(head.freeze());
     parts.extend(content);
-    let crc = parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
+    let crc = append_crc(0, &parts, batches);
     parts.push(Bytes::copy_from_slice(&crc.to_be_bytes()));
     parts
 }

@@ -241,11 +241,13 @@ impl BucketJournal {
         let nonce = self.next_nonce();
         self.next += 1;
         self.newest_partitions = PartitionFilter::of(changes.iter().map(|change| change.partition));
-        let put = ConditionalPut::new(
-            keys::journal(self.incarnation, number),
-            ObjectHeader { kind: BucketObjectKind::Journal, writer: self.incarnation, nonce },
+        let header =
+            ObjectHeader { kind: BucketObjectKind::Journal, writer: self.incarnation, nonce };
+        let data = envelope::pack_batches(
+            header,
             changes::encode(&changes),
         );
+        let put = ConditionalPut::of_packed(keys::journal(self.incarnation, number), nonce, data);
         let op = put.op();
         if self.tracks_locations {
             self.locations.extend(changes::locate(&changes).finish(&op, envelope::HEAD_BYTES));

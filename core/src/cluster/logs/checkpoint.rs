@@ -249,6 +249,7 @@ impl BucketCheckpoint {
                 prefix.segments.drain(..image.prefix.segments.len());
                 flushed.push(FlushedTail { leadership, batches: image.tail.len(), prefix });
             } else {
+                image.unshare_tail();
                 encoder.put(leadership, image.log_start, &image.prefix, &image.tail);
                 if let Some(state) = &image.prefix.log_state_ref {
                     writer.objects.keep(&state.key);

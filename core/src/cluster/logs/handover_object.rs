@@ -9,7 +9,6 @@ use bytes::Bytes;
 use super::checkpoint_format::{self, CheckpointEncoder};
 use super::image::BucketLogImages;
 use super::shared_object;
-use crate::cluster::chain::changes;
 use crate::cluster::chain::envelope::BucketObjectKind;
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{BucketOp, Incarnation, NodeId};
@@ -32,6 +31,9 @@ pub(crate) fn put(id: SharedObjectId, entries: CheckpointEncoder) -> BucketOp {
 pub(in crate::cluster) fn decode(id: SharedObjectId, object: &Bytes) -> Option<BucketLogImages> {
     let content = shared_object::unpack_single(id, BucketObjectKind::Handover, object).ok()?;
     let mut images = checkpoint_format::decode(BucketObjectKind::CheckpointV3, &content).ok()?;
-    images.values_mut().flat_map(|image| &mut image.tail).for_each(changes::unshare);
+    images
+        .values_mut()
+        .flat_map(|image| &mut image.tail)
+        .for_each(crate::batch::StoredBatch::unshare);
     Some(images)
 }

@@ -10,7 +10,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 
 use super::log_state::LogStateSnapshot;
 use super::remote_segment::RemoteSegment;
-use crate::batch::StoredBatch;
+use crate::batch::{StoredBatch, is_stored_shared};
 use crate::cluster::keys::SharedObjectId;
 use crate::cluster::{Leadership, LogChange};
 use crate::types::{Offset, PartitionId};
@@ -57,6 +57,8 @@ pub(crate) struct BucketLogImage {
     pub(crate) prefix: FlushedPrefix,
     /// The batches after the flushed prefix.
     pub(crate) tail: Vec<StoredBatch>,
+    /// The offset below which the batches of the tail no longer keep their requests in memory.
+    pub(crate) unshared_end: Offset,
     /// The total bytes that checkpoints have spent on storing the tail inline.
     pub(crate) inlined_bytes: u64,
     /// Whether the next checkpoint must remove the producers that have expired on the leader.
@@ -96,6 +98,14 @@ impl BucketLogImage {
             LogChange::Append(batch) => self.tail.push(batch.clone()),
             LogChange::LogStart(offset) => self.log_start = self.log_start.max(*offset),
         }
+    }
+
+    /// Copies the new batches of a tail that outlasts the other batches of their requests.
+    pub(crate) fn unshare_tail(&mut self) {
+        let copied = self.tail.partition_point(|batch| batch.base_offset() < self.unshared_end);
+        let shared = self.tail[copied..].iter_mut().filter(|batch| is_stored_shared(batch.size()));
+        shared.for_each(StoredBatch::unshare);
+        self.unshared_end = self.end();
     }
 
     pub(crate) const fn next_number(&mut self) -> u64 {

@@ -364,7 +364,7 @@ impl JournalReader {
                     images
                         .values_mut()
                         .flat_map(|image| &mut image.tail)
-                        .for_each(changes::unshare);
+                        .for_each(crate::batch::StoredBatch::unshare);
                 }
                 self.images = Some(images);
                 self.step = JournalReaderStep::Journal;
@@ -491,7 +491,7 @@ impl JournalReader {
                     if let LogChange::Append(batch) = &mut change.what
                         && self.copies
                     {
-                        changes::unshare(batch);
+                        batch.unshare();
                     }
                     changes.push((number, change.what));
                 }

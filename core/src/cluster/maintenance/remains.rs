@@ -17,7 +17,7 @@ use super::inspection::Inspection;
 use super::object_scan::{FoundBatch, Layout, ObjectScan, take_tail_length, undo_bit_flip};
 use crate::batch::StoredBatch;
 use crate::cluster::chain::envelope::{self, BucketObjectKind, CRC_BYTES, HEAD_BYTES};
-use crate::cluster::chain::{changes, evidence};
+use crate::cluster::chain::evidence;
 use crate::cluster::confirmed_read::EMPTY_DIRECTORY_BYTES;
 use crate::cluster::keys::{self, SharedObjectId};
 use crate::cluster::logs::checkpoint_format::{self, PartKey};
@@ -474,6 +474,6 @@ impl Search<'_, '_, '_> {
 
 /// Gives a batch its own buffer, so that its object can be freed.
 fn unshared(mut batch: StoredBatch) -> StoredBatch {
-    changes::unshare(&mut batch);
+    batch.unshare();
     batch
 }

@@ -30,7 +30,7 @@ use alloc::vec::Vec;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::batch::BatchHeader;
+use crate::batch::{BatchHeader, append_crc};
 use crate::log::SegmentLocation;
 use crate::log::block::LogBatch;
 use crate::types::{Offset, PartitionId, TopicId, TopicName};
@@ -320,22 +320,6 @@ pub(crate) fn encode_header(stamp: FrameStamp, body: &[Bytes]) -> Bytes {
     header.freeze()
 }
 
-/// Continues `crc` over a frame's body. The shared records of `entries` are not read, because their
-/// batch has a verified CRC. The node's time therefore does not depend on the size of a large batch.
-fn body_crc(crc: u32, body: &[Bytes], entries: &[JournalEntry]) -> u32 {
-    let mut shared = entries.iter().filter_map(JournalEntry::shared_records).peekable();
-    body.iter().fold(crc, |crc, part| {
-        match shared.next_if(|(_, records)| core::ptr::eq(*records, &part[..])) {
-            Some((header, _)) => {
-                // The batch's CRC also covers the end of its header, which this cancels out.
-                let covered = crc32c::crc32c(&header.bytes()[BatchHeader::CRC_START..]);
-                super::crc::combine(crc ^ covered, header.crc, part.len())
-            }
-            None => crc32c::crc32c_append(crc, part),
-        }
-    })
-}
-
 fn write_header(
     stamp: FrameStamp,
     body: &[Bytes],
@@ -348,7 +332,8 @@ fn write_header(
     fields.put_u64(stamp.generation);
     fields.put_u64(stamp.sequence);
     fields.put_u64(stamp.previous);
-    let crc = body_crc(crc32c::crc32c(&tail), body, entries);
+    let shared = entries.iter().filter_map(JournalEntry::shared_records);
+    let crc = append_crc(crc32c::crc32c(&tail), body, shared);
     header.put_u32(if stamp.follows_sync { MAGIC_AFTER_SYNC } else { MAGIC });
     header.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     header.put_u32(crc);

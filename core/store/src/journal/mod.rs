@@ -8,7 +8,6 @@
 //! * After a failed sync nothing more is written, because the data may be lost even if a later sync
 //!   succeeds.
 
-mod crc;
 pub mod end_marker;
 pub mod frame;
 pub mod reader;

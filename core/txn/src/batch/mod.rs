@@ -15,6 +15,7 @@ mod build;
 mod compress;
 mod continuity;
 mod copy_buffer;
+mod crc;
 mod decompress;
 mod error;
 pub mod fuzz;
@@ -35,6 +36,8 @@ pub use self::build::{BatchBuilder, control_batch, parse_marker};
 pub use self::continuity::ContinuityCheck;
 #[doc(hidden)]
 pub use self::copy_buffer::CopyBuffer;
+#[doc(hidden)]
+pub use self::crc::append_crc;
 pub use self::decompress::Compression;
 pub use self::error::{BatchError, BatchErrorReason, BatchErrorScope};
 pub use self::header::{BatchAttributes, BatchHeader, TimestampType};
@@ -198,6 +201,14 @@ impl StoredBatch {
     #[inline]
     pub fn into_parts(self) -> [Bytes; 2] {
         self.parts
+    }
+
+    /// Moves the batch to buffers of its own, so that it does not keep larger ones in memory.
+    #[doc(hidden)]
+    pub fn unshare(&mut self) {
+        for part in &mut self.parts {
+            *part = Bytes::copy_from_slice(part);
+        }
     }
 
     /// Returns the bytes after the header, which may be compressed.

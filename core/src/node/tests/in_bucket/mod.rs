@@ -24,6 +24,7 @@ mod membership;
 mod old_connections;
 mod racks;
 mod replacement;
+mod request_buffers;
 mod retention_defaults;
 mod salvage;
 mod segment_index;

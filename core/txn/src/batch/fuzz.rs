@@ -12,6 +12,23 @@ pub fn walk_any_records(data: &[u8]) {
     fixed.resize(data.len().max(BatchHeader::LENGTH), 0);
     fix_header(&mut fixed);
     parse_batches(fixed.into());
+    #[cfg(feature = "protocol")]
+    check_zstd_context(data);
+}
+
+/// Checks that no input leaves a state in the zstd context that its thread keeps.
+#[cfg(feature = "protocol")]
+fn check_zstd_context(data: &[u8]) {
+    use super::decompress::{Compression, Framing, decompress};
+
+    let unpack = |bytes: &[u8], limit| decompress(Compression::Zstd, bytes, limit, Framing::Strict);
+    let valid = zstd::bulk::compress(data, 1).expect("any bytes can be compressed");
+    let cut = &valid[..data.first().map_or(0, |at| usize::from(*at) % valid.len())];
+    for (earlier, limit) in [(data, 1 << 20), (cut, data.len()), (&valid[..], data.len() / 2)] {
+        let first = unpack(earlier, limit);
+        assert_eq!(unpack(&valid, data.len()).as_deref(), Ok(data));
+        assert_eq!(unpack(earlier, limit), first);
+    }
 }
 
 fn fix_header(batch: &mut [u8]) {

@@ -12,12 +12,13 @@ use std::os::unix::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use memmap2::MmapMut;
+use memmap2::{Advice, MmapMut};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::ioctl::{Getter, Opcode, ioctl};
 use rustix::net::SendFlags;
 use rustix::param::clock_ticks_per_second;
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 
 use super::{Platform, ProcessUsage};
 
@@ -57,8 +58,12 @@ impl Platform for Linux {
     }
 
     fn prefer_huge_pages(&self, buffer: &MmapMut) {
-        // The buffer also works without them.
-        let _ = buffer.advise(memmap2::Advice::HugePage);
+        // The allocator disables them for the whole process, so they are enabled while the buffer gets its pages.
+        // It also works without them, so errors are ignored.
+        let were_disabled = transparent_huge_pages_are_disabled().unwrap_or(false);
+        let _ = disable_transparent_huge_pages(false);
+        let _ = buffer.advise(Advice::HugePage).and_then(|()| buffer.advise(Advice::PopulateWrite));
+        let _ = disable_transparent_huge_pages(were_disabled);
     }
 
     fn write_out(&self, file: &File, bytes: &Range<u64>) -> io::Result<()> {

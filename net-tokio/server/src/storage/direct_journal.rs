@@ -115,7 +115,9 @@ impl DirectJournal {
         let size = if is_small { SMALL_BUFFER_BYTES } else { LARGE_BUFFER_BYTES };
         if self.buffer.as_ref().is_none_or(|buffer| buffer.len() < size) {
             let buffer = MmapMut::map_anon(size).ok()?;
-            platform().prefer_huge_pages(&buffer);
+            if !is_small {
+                platform().prefer_huge_pages(&buffer);
+            }
             self.buffer = Some(buffer);
         }
         self.buffer.as_deref_mut()

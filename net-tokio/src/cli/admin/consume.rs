@@ -13,7 +13,7 @@ use verdict_core::error::ErrorCode;
 use verdict_core::printable::escape;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response};
-use verdict_testkit::topics::TestRecord;
+use verdict_testkit::topics::{RecordOrigin, TestRecord};
 
 use super::cluster::Cluster;
 use super::failure;
@@ -122,7 +122,7 @@ pub(super) async fn run(
     let mut consumer = Consumer {
         options,
         format,
-        out: BufWriter::new(std::io::stdout()),
+        out: BufWriter::with_capacity(64 << 10, std::io::stdout()),
         positions,
         ends,
         stable: Offsets::new(),
@@ -305,12 +305,14 @@ impl Consumer<'_> {
             (json.key, json.value, json.headers) = (record.key, record.value, record.headers);
             (json.partition, json.timestamp) =
                 (Some(partition.partition), Some(record.timestamp).filter(|it| *it >= 0));
-            let mut fields = json.to_json();
-            fields.insert("topic".to_owned(), partition.topic.as_str().into());
-            fields.insert("offset".to_owned(), offset.into());
-            fields.insert("status".to_owned(), status.name().into());
-            fields.insert("producer_id".to_owned(), producer_id.into());
-            return writeln!(self.out, "{}", serde_json::Value::Object(fields));
+            let origin = RecordOrigin {
+                topic: partition.topic.as_str(),
+                offset,
+                status: status.name(),
+                producer_id,
+            };
+            serde_json::to_writer(&mut self.out, &json.with_origin(origin))?;
+            return self.out.write_all(b"\n");
         }
         if self.options.all {
             let field = |bytes: Option<Bytes>| {

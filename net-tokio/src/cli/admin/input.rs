@@ -58,6 +58,7 @@ fn split(
         Splitting::Lines => Some(b"\n"),
         Splitting::Delimiter(delimiter) => Some(delimiter),
     };
+    let finder = memchr::memmem::Finder::new(delimiter.unwrap_or_default());
     let has_lines = matches!(splitting, Splitting::Lines);
     let mut may_have_mark = has_lines;
     let mut records = Vec::new();
@@ -84,7 +85,7 @@ fn split(
             record.truncate(record.len() - found.map_or(0, <[u8]>::len));
             records.push(Bytes::from(record));
         }
-        if found.is_some_and(|it| source.buffer().windows(it.len()).any(|part| part == it)) {
+        if found.is_some() && finder.find(source.buffer()).is_some() {
             continue;
         }
         sender

@@ -109,7 +109,7 @@ impl Options {
                 .map_err(|error| format!("invalid JSON record: {error}"))?;
         } else if let Some(typed) = &self.key_separator {
             let find = |separator: &[u8]| {
-                let at = line.windows(separator.len()).position(|part| part == separator)?;
+                let at = memchr::memmem::find(&line, separator)?;
                 Some(at..at + separator.len())
             };
             let found = find(&unescape(typed)).or_else(|| find(typed.as_bytes()));

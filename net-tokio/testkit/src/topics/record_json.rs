@@ -1,4 +1,4 @@
-//! The JSON form of a record, in input files and in the control API.
+//! Parses the JSON form of a record, in input files and in the control API.
 
 use std::path::{Path, PathBuf};
 
@@ -69,17 +69,6 @@ impl TestRecord {
     /// Creates a record with a key and a value.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), value: Some(value.into()), ..Self::default() }
-    }
-
-    /// Returns the fields of the record in the form of an input file.
-    #[must_use]
-    pub fn to_json(&self) -> Map<String, Value> {
-        let mut fields = key_and_value(self.key.as_ref(), self.value.as_ref());
-        let headers = self.headers.iter().map(|it| key_and_value(Some(&it.key), it.value.as_ref()));
-        fields.insert("headers".to_owned(), headers.map(Value::Object).collect());
-        fields.insert("partition".to_owned(), self.partition.into());
-        fields.insert("timestamp".to_owned(), self.timestamp.into());
-        fields
     }
 
     /// Reads a JSON Lines file with one record per line.
@@ -218,26 +207,6 @@ fn parse_headers(headers: Value) -> Result<Vec<RecordHeader>, RecordJsonError> {
             .collect()),
         Value::Array(all) => all.into_iter().map(from_object).collect(),
         _ => Err(RecordJsonError::Headers),
-    }
-}
-
-fn key_and_value(key: Option<&Bytes>, value: Option<&Bytes>) -> Map<String, Value> {
-    let field = |(name, bytes): (&str, Option<&Bytes>)| match bytes
-        .map(|it| std::str::from_utf8(it).map_err(|_| it))
-    {
-        None => (name.to_owned(), Value::Null),
-        Some(Ok(text)) => (name.to_owned(), text.into()),
-        Some(Err(binary)) => (format!("{name}_base64"), STANDARD.encode(binary).into()),
-    };
-    [("key", key), ("value", value)].into_iter().map(field).collect()
-}
-
-impl ScannedRecord {
-    /// Returns the record in the form of an input file, with its offset.
-    pub(crate) fn to_json(&self) -> Value {
-        let mut fields = TestRecord::from(self.clone()).to_json();
-        fields.insert("offset".to_owned(), self.offset.into());
-        fields.into()
     }
 }
 

@@ -31,6 +31,13 @@ record Clients(String address) {
         return name;
     }
 
+    String deleteTopic(String name) throws Exception {
+        try (var admin = Admin.create(Map.of("bootstrap.servers", address))) {
+            admin.deleteTopics(List.of(name)).all().get();
+        }
+        return name;
+    }
+
     KafkaProducer<byte[], byte[]> producer(String transactionalId, int lingerMs) {
         Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", address, "linger.ms", lingerMs));
         if (transactionalId != null) {

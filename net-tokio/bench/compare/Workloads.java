@@ -24,6 +24,7 @@ public record Workloads(Clients clients, int seconds) {
     List<?> run(Scanner input) throws Exception {
         return switch (input.next()) {
             case "topic" -> List.of('"' + clients.createTopic(input.nextInt()) + '"');
+            case "delete" -> List.of('"' + clients.deleteTopic(input.next()) + '"');
             case "pipeline" -> new Pipeline(clients, Pipeline.Service.valueOf(input.next())).measure(input.nextInt(), seconds);
             case "commits" -> commits(input.nextInt());
             case "stream" -> List.of(stream(input.next(), input.nextInt()));

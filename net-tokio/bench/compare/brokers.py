@@ -108,6 +108,7 @@ class Launcher:
             "controller.quorum.voters=" + ",".join(f"{at}@127.0.0.1:{it}" for at, it in enumerate(controllers)),
             f"log.dirs={self.directory / str(port)}",
             NO_REBALANCE_DELAY,
+            "log.segment.delete.delay.ms=1000",
             *settings,
         ]
         properties.write_text("\n".join(lines))

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares Verdict with Apache Kafka, using real clients, and prints the table of the performance page.
 
-Needs Linux, a JDK, Maven, the Python package confluent-kafka, 10 GB of disk and an otherwise idle machine.
+Needs Linux, a JDK, Maven, the Python package confluent-kafka, 20 GB of disk and an otherwise idle machine.
 """
 
 import argparse
@@ -14,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -27,6 +28,8 @@ JARS = HERE.parents[2] / "target" / "compare"
 JAVA = ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", f"{JARS}:{JARS}/*"]
 TUNING = ["add.partitions.to.txn.retry.backoff.ms=1", "group.coordinator.append.linger.ms=0"]
 STREAM_RECORDS = 400_000
+# Kafka need not write a round of STREAM_RECORDS to the disk at all.
+SUSTAINED_RECORDS = 2_000_000
 WARM_UP_SECONDS = 30
 PIPELINES = {
     "Pipeline, Java": "JAVA 500",
@@ -48,10 +51,20 @@ CHARTED = ["Pipeline, Java: p50 ms", "Pipeline, Java: p99 ms", "One producer: co
 Figures = dict[str, float]
 
 
+def disk_rate(directory: Path, megabytes: float) -> float:
+    """Returns the MB/s at which one thread writes a file and syncs it."""
+    block = os.urandom(1_000_000)
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+        start = time.monotonic()
+        written = sum(file.write(block) for _ in range(round(megabytes)))
+        os.fsync(file)
+        return written / 1e6 / (time.monotonic() - start)
+
+
 class Comparison:
     def __init__(self, options: argparse.Namespace, cleanup: contextlib.ExitStack) -> None:
         self.options = options
-        self.results = Results(["Verdict", "Kafka", "tuned Kafka"])
+        self.results = Results(["Verdict", "Kafka", "tuned Kafka", "Kafka with syncs"])
         self.topics: dict[tuple[Broker, int], str] = {}
         command = [*JAVA, f"-Dpython={sys.executable}", "Workloads"]
         pipe = subprocess.PIPE
@@ -70,7 +83,8 @@ class Comparison:
         if not re.search(self.options.only, name):
             return
         for number in range(self.options.rounds + 1):
-            for broker_name, broker in brokers.items():
+            # The order alternates, because a broker can gain from the state that the previous one left.
+            for broker_name, broker in list(brokers.items())[:: 1 if number % 2 else -1]:
                 # Otherwise a broker that syncs would wait for the data of the previous one.
                 os.sync()
                 figures = workload(broker)
@@ -93,6 +107,17 @@ class Comparison:
         cpu = (broker.cpu_seconds() - before) / (STREAM_RECORDS / 1e6)
         return {"MB/s": rate, "broker CPU s/GB": cpu, "broker memory MiB": broker.resident_mib()}
 
+    def sustained(self, broker: Broker) -> Figures:
+        """Counts the time until the records are on the disk, and then deletes them."""
+        [topic] = self.run(broker, "topic 16")
+        [rate] = self.run(broker, f"stream {topic} {SUSTAINED_RECORDS}")
+        start = time.monotonic()
+        os.sync()
+        megabytes = SUSTAINED_RECORDS / 1e3
+        seconds = megabytes / rate + time.monotonic() - start
+        self.run(broker, f"delete {topic}")
+        return {"MB/s": megabytes / seconds, "MB/s of the disk alone": disk_rate(broker.data.parent, megabytes)}
+
     def cold_read(self, broker: Broker) -> Figures:
         """Reads what all rounds with 16 partitions have written."""
         topic = self.topics.get((broker, 16)) or sys.exit("the cold read needs the workload '16 partitions'")
@@ -102,7 +127,8 @@ class Comparison:
 
     def compare_single_brokers(self, launcher: Launcher) -> None:
         defaults = {"Verdict": launcher.verdict(self.options.verdict), "Kafka": launcher.kafka(JAVA)}
-        brokers = {**defaults, "tuned Kafka": launcher.kafka(JAVA, *TUNING)}
+        durable = {**defaults, "Kafka with syncs": launcher.kafka(JAVA, "log.flush.interval.messages=1")}
+        brokers = {**durable, "tuned Kafka": launcher.kafka(JAVA, *TUNING)}
         # A JVM compiles a code path only after thousands of requests, which one round does not send.
         for broker in brokers.values():
             self.run(broker, "commits 32", WARM_UP_SECONDS)
@@ -110,9 +136,10 @@ class Comparison:
         self.measure("One producer", brokers, self.commits)
         for name, arguments in PIPELINES.items():
             self.measure(name, brokers, partial(self.pipeline, arguments))
-        self.measure("16 partitions", defaults, partial(self.stream, 16))
+        self.measure("16 partitions", durable, partial(self.stream, 16))
         self.measure("Cold read", defaults, self.cold_read)
-        self.measure("1,000 partitions", defaults, partial(self.stream, 1000))
+        self.measure("1,000 partitions", durable, partial(self.stream, 1000))
+        self.measure("2 GB, until they are on the disk", defaults, self.sustained)
 
     def measure_clusters(self, directory: Path) -> None:
         endpoint = os.environ["AWS_ENDPOINT"]

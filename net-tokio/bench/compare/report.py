@@ -4,7 +4,7 @@ from collections import defaultdict
 from html import escape
 from statistics import median
 
-COLORS = ["#2563eb", "#6b7280", "#b6bcc6"]
+COLORS = ["#2563eb", "#6b7280", "#b6bcc6", "#374151"]
 
 
 def rounded(value: float) -> str:
@@ -19,7 +19,8 @@ class Results:
         self.rounds: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
 
     def medians(self, measurement: str) -> dict[str, float]:
-        return {broker: median(values) for broker, values in self.rounds[measurement].items()}
+        rounds = self.rounds[measurement]
+        return {broker: median(rounds[broker]) for broker in self.brokers if broker in rounds}
 
     def table(self) -> str:
         lines = [f"| measurement | {' | '.join(self.brokers)} |", "|---|" + "---:|" * len(self.brokers)]
@@ -39,10 +40,10 @@ class Results:
             medians = self.medians(measurement)
             for color, (broker, value) in zip(COLORS, medians.items()):
                 y += 20
-                width = round(480 * value / max(medians.values()))
+                width = round(460 * value / max(medians.values()))
                 shapes.append(f'<text x="16" y="{y}">{escape(broker)}</text>')
-                shapes.append(f'<rect x="110" y="{y - 12}" width="{width}" height="15" fill="{color}"/>')
-                shapes.append(f'<text x="{116 + width}" y="{y}">{rounded(value)}</text>')
+                shapes.append(f'<rect x="130" y="{y - 12}" width="{width}" height="15" fill="{color}"/>')
+                shapes.append(f'<text x="{136 + width}" y="{y}">{rounded(value)}</text>')
         size = f'width="660" height="{y + 20}"'
         head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">'
         return "\n".join([head, f'<rect {size} fill="white"/>', *shapes, "</svg>\n"])

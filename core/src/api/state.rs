@@ -10,6 +10,7 @@ use verdict_collections::ChunkMap;
 
 use super::client_software::{ClientProtection, ClientSoftware};
 use super::context::RequestContext;
+use super::fetch::file_regions::FileRegionBudget;
 use super::fetch::follower_state::FollowerFetchState;
 use super::fetch::sessions::FetchSessionCache;
 use super::pending_authorization::PendingAuthorization;
@@ -92,6 +93,7 @@ pub(crate) struct ApiState {
     pub(super) expected_batches: ExpectedBatchesByUser,
     pub(crate) stale_requests: StaleRequests,
     pub(super) fetch_sessions: FetchSessionCache,
+    pub(crate) file_regions: FileRegionBudget,
     pub(super) followers: FollowerFetchState,
     pub(super) share: ShareApiState,
     pub(super) quota_meters: QuotaMeters,
@@ -123,6 +125,7 @@ impl ApiState {
             expected_batches: ExpectedBatchesByUser::default(),
             stale_requests: StaleRequests::new(config.entropy),
             fetch_sessions: FetchSessionCache::new(config.entropy),
+            file_regions: FileRegionBudget::default(),
             followers: FollowerFetchState::default(),
             share: ShareApiState::default(),
             quota_meters: QuotaMeters::new(),

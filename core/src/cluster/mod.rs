@@ -251,6 +251,9 @@ pub enum PeerError {
     /// applied, or may still arrive.
     #[error("no response from the other broker: the connection was lost or the request timed out")]
     Disconnected,
+    /// A new connection was refused, or closed before any response. Nothing was applied.
+    #[error("the other broker refused the connection")]
+    Refused,
     /// The broker does not support this request version. Nothing was applied.
     #[error("unsupported request version")]
     UnsupportedVersion,

@@ -166,6 +166,12 @@ impl BrokerConfig {
         }
     }
 
+    /// Returns the lease that bounds the responses of a clustered broker, in ms.
+    #[must_use]
+    pub fn short_lease_ms(&self) -> u64 {
+        self.verdict_lease_short_ms.unwrap_or(u64::MAX).min(self.verdict_lease_ms)
+    }
+
     /// Returns how many producer ids this process skips before its first block.
     ///
     /// Producers can outlive the data that records their ids, if a broker is recreated empty or restored

@@ -510,6 +510,12 @@ properties! {
     /// Time that a clustered broker may go without writing to the bucket before other brokers take
     /// over its partitions, in ms. Each broker publishes its value, so the values may differ.
     verdict_lease_ms: u64 = 6000, "6000", "verdict.lease.ms", [100, 3600000];
+    /// Time after which other brokers take over from one that has stopped writing to the bucket and
+    /// refuses their connections, as after a crash, in ms. Responses wait while a write to the journal takes
+    /// more than two thirds of it. The default is 2000, or three times `verdict.bucket.linger.ms` if that is more, where
+    /// journals are in a directory, in PostgreSQL or in a journal bucket and `verdict.lease.ms` is not set. Otherwise the
+    /// default is `verdict.lease.ms`, which is also the upper limit.
+    verdict_lease_short_ms: Option<u64> = None, "", "verdict.lease.short.ms", [100, 3600000];
     /// Format of the bucket. Brokers write only format 4, so there is no need to set it.
     verdict_bucket_format: Option<i16> = None, "", "verdict.bucket.format", [MIN, MAX];
     /// Minimum interval between two PUTs to a broker's journal in the bucket, in ms. Writes that

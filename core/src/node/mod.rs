@@ -112,6 +112,12 @@ impl Node {
         self.broker.set_separate_syncs(is_separate);
     }
 
+    /// States how many more [file regions](crate::io::FileRegion) the driver can keep open. The responses of
+    /// the next step refer to at most that many, and other records are read into memory. The default is no limit.
+    pub const fn set_free_file_regions(&mut self, count: usize) {
+        self.broker.api.file_regions.free = count;
+    }
+
     /// Notes that the driver has rejected a Produce request in place of the node. Which batches the node
     /// accepts from a producer depends on its earlier rejections.
     #[doc(hidden)]
@@ -351,7 +357,8 @@ impl<'a> NodeView<'a> {
     pub fn request_memory(&self) -> crate::request_memory::NodeMemory {
         let api = &self.broker.api;
         crate::request_memory::NodeMemory {
-            reads: api.fetch_memory_bytes(),
+            reads: api.fetch_memory_bytes()
+                + self.cluster.map_or(0, ClusterRuntime::fetch_memory_bytes),
             descriptions: api.description_memory_bytes()
                 + self.cluster.map_or(0, ClusterRuntime::description_memory_bytes),
             fetch_state: api.fetch_state_bytes(),

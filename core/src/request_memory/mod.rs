@@ -101,7 +101,7 @@ pub fn response_bytes(response: &Response, version: i16) -> usize {
 /// The memory of requests that the node counts itself, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeMemory {
-    /// The fetches that wait for a read.
+    /// The fetches that wait for a read or for the lease.
     pub reads: usize,
     /// The responses that describe stored state, and are not complete or not safe to send yet.
     pub descriptions: usize,

@@ -667,6 +667,8 @@ marks! {
     StaleRequestDropped = "api.stale.dropped",
     /// A superseded request was handled, because its connection stayed open while it waited.
     SupersededConnectionSurvived = "api.stale.survived",
+    /// A broker that refuses connections has not written for its short lease, so a seal is attempted.
+    ShortLeaseExpired = "cluster.seal.short_lease",
 }
 
 impl Mark {

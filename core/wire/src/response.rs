@@ -209,6 +209,16 @@ impl FetchResponse {
         }
         self.files.retain(|(number, _)| *number < end);
     }
+
+    /// Removes the records of the partitions that have a file region. The client fetches them again.
+    pub fn remove_records_in_files(&mut self) {
+        let mut files = core::mem::take(&mut self.files).into_iter().peekable();
+        for (number, parts) in self.records.iter_mut().flatten().enumerate() {
+            if files.next_if(|(at, _)| *at == number).is_some() {
+                parts.clear();
+            }
+        }
+    }
 }
 
 impl Response {

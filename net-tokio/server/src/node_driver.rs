@@ -415,6 +415,7 @@ impl NodeDriver {
         }
         let cause = TurnCause::from(&input);
         let cpu_sample = self.cpu_sampler.begin_step();
+        self.node.set_free_file_regions(self.io_workers.files().free_regions());
         self.node.handle(now, input);
         while let polled_at = self.now_for_outputs(now)
             && let Some(output) = self.node.poll_output(polled_at)
@@ -488,6 +489,7 @@ impl NodeDriver {
         let files = self.io_workers.files();
         disk_usage::fill_in(files, &mut response);
         let free_bytes = || {
+            self.metrics.add_blocking_fetch();
             let node = self.node.view().request_memory();
             self.memory.with(|memory| memory.room(RequestClass::Fetch, node))
         };

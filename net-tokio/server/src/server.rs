@@ -23,6 +23,7 @@ use verdict_transport::{listeners, runtime};
 
 use crate::cluster::InterBrokerConfig;
 use crate::cluster::process_locks::ProcessLocks;
+use crate::cluster::short_lease;
 use crate::cluster::{ClusterIo, ClusterIoConfig};
 use crate::config::connection_limits::{ConnectionLimits, IpConnectionRates};
 use crate::config::dynamic::DynamicConfig;
@@ -505,7 +506,8 @@ fn new_node(
 ) -> Result<Node, ServeError> {
     let topics = settings.asked.declared_topics();
     let topics = topics.map_err(|error| ServeError::Unusable(error.to_string()))?;
-    let config = config.with_server_defaults();
+    let mut config = config.with_server_defaults();
+    config.verdict_lease_short_ms = short_lease::configured_or_default(settings);
     let mut node = match locks {
         Some(locks) => Node::in_bucket(config, locks.names.clone()),
         None => Node::new(config),

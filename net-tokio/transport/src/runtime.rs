@@ -111,6 +111,18 @@ pub async fn compute<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'stati
     tokio::task::spawn_blocking(|| abort_on_panic(work)).await.ok()
 }
 
+/// Like [`compute`], without waiting for `work`.
+#[cfg(not(madsim))]
+pub fn start_blocking(work: impl FnOnce() + Send + 'static) {
+    tokio::task::spawn_blocking(|| abort_on_panic(work));
+}
+
+/// Runs `work` at once, because a simulated node has no threads.
+#[cfg(madsim)]
+pub fn start_blocking(work: impl FnOnce() + Send + 'static) {
+    work();
+}
+
 /// Runs `work` in the current task, because a simulated node has no threads.
 #[cfg(madsim)]
 pub async fn compute<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {

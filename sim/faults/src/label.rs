@@ -276,6 +276,12 @@ labels! {
     ConnectionEnd: Detail = "net.connection.end",
     /// How much memory a request is charged for, and how slowly its response is read.
     RequestWidth: Detail = "memory.request_width",
+    /// The short leases of the brokers.
+    ShortLease: Config = "config.short_lease",
+    /// When the address of a broker refuses the connections of the others.
+    Refusal: Detail = "cluster.peer.refusal",
+    /// The number of file regions that the driver can open in one step.
+    FileRegions: Config = "config.file_regions",
 }
 
 impl Label {

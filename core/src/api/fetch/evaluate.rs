@@ -9,6 +9,7 @@ use kacrab_protocol::generated::fetch_response::{
 };
 
 use super::empty_batches::RecordSearch;
+use super::file_regions::{self, Resolution};
 use super::follower_state::ReadLimit;
 use super::partition_state::DelayedFetch;
 use super::partition_state::FetchPartitionStatus;
@@ -80,6 +81,7 @@ fn read_all(
     let mut first = true;
     let isolation = fetch.isolation;
     let is_follower = fetch.is_follower;
+    let mut regions = if fetch.may_use_files { broker.api.file_regions.available() } else { 0 };
     for (topic, entry) in fetch.topics.iter_mut().enumerate() {
         for (partition, part) in entry.partitions.iter_mut().enumerate() {
             let limit = part.max_bytes.min(budget);
@@ -92,7 +94,12 @@ fn read_all(
                 budget = budget.saturating_sub(i32::try_from(bytes).unwrap_or(i32::MAX)).max(0);
                 continue;
             }
-            let read = read_partition(broker, part, isolation, is_follower, limit, first);
+            let options = ReadOptions { limit, at_least_one: first, may_be_unread: regions > 0 };
+            let read = read_partition(broker, part, isolation, is_follower, options);
+            // A read from the file also ends in a region, once its batches are verified.
+            if part.batches.unread.is_some() || matches!(read, PartitionReadResult::Pending(_)) {
+                regions = regions.saturating_sub(1);
+            }
             let limit = non_negative(limit);
             match read {
                 PartitionReadResult::Bytes(bytes) => {
@@ -148,8 +155,7 @@ fn reject_unauthorized(broker: &ApiBroker, context: &RequestContext, fetch: &mut
     }
 }
 
-/// Responds, or evaluates the request again if a file that the response refers to has gone since
-/// the last evaluation.
+/// Responds, or evaluates the request again if the response can no longer refer to its files.
 pub(super) fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch: DelayedFetch) {
     reject_unauthorized(broker, &context, &mut fetch);
     if fetch.may_follow {
@@ -158,8 +164,11 @@ pub(super) fn finish(broker: &mut ApiBroker, context: RequestContext, mut fetch:
             return broker.api.purgatory.insert(context, DelayedRequest::Fetch(fetch));
         }
     }
-    if !response::resolve_file_regions(broker, &mut fetch.topics) {
+    let resolution =
+        file_regions::resolve(&broker.store, broker.api.file_regions, &mut fetch.topics);
+    if resolution != Resolution::Resolved {
         mark!(FetchReadAgain);
+        fetch.may_use_files &= resolution != Resolution::Unavailable;
         return evaluate(broker, context, fetch);
     }
     waiting::release(broker, context.id, &fetch);
@@ -195,14 +204,20 @@ enum PartitionReadResult {
     Pending(ReadId),
 }
 
+#[derive(Clone, Copy)]
+struct ReadOptions {
+    limit: i32,
+    at_least_one: bool,
+    may_be_unread: bool,
+}
+
 /// Fills in one partition's response, or starts a file read for it.
 fn read_partition(
     broker: &mut ApiBroker,
     part: &mut FetchPartitionStatus,
     isolation: IsolationLevel,
     is_follower: bool,
-    limit: i32,
-    at_least_one: bool,
+    ReadOptions { limit, at_least_one, may_be_unread }: ReadOptions,
 ) -> PartitionReadResult {
     part.batches = ReadBatches::default();
     part.respond_now = false;
@@ -257,8 +272,7 @@ fn read_partition(
             return fail(part, empty_partition_data(part.index), ErrorCode::InvalidRequest);
         };
         let offset = part.offset;
-        let read_request =
-            ReadRequest { offset, bound, max_bytes, at_least_one, may_be_unread: true };
+        let read_request = ReadRequest { offset, bound, max_bytes, at_least_one, may_be_unread };
         RecordSearch::start(&mut broker.store, id, read_request, &mut part.search)
     };
     match outcome {

@@ -14,6 +14,7 @@
 
 mod empty_batches;
 pub(super) mod evaluate;
+pub(super) mod file_regions;
 mod follower;
 pub(super) mod follower_events;
 pub(super) mod follower_state;
@@ -114,6 +115,7 @@ pub(crate) fn handle(broker: &mut ApiBroker, context: RequestContext, request: F
         is_follower: replica >= 0,
         may_follow: false,
         skips_idle,
+        may_use_files: true,
         // Cap at `max_bytes`: there is no point in waiting for more than the response can hold.
         min_bytes: usize::try_from(request.min_bytes)
             .unwrap_or(0)

@@ -28,6 +28,9 @@ pub(crate) struct DelayedFetch {
     pub(super) may_follow: bool,
     /// Whether the session has idle partitions, which are added to `topics` when they change.
     pub(super) skips_idle: bool,
+    /// Whether the response may have file regions. A request that once lost them to others does without,
+    /// so that it does not read its records again and again.
+    pub(super) may_use_files: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) deadline: Timestamp,

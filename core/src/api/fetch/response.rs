@@ -119,6 +119,7 @@ pub(super) fn respond(broker: &mut ApiBroker, context: &RequestContext, mut fetc
         });
         records.push(parts);
     }
+    broker.api.file_regions.free -= files.len();
     let node_endpoints = endpoints(broker, leaders);
     let data = FetchResponseData {
         session_id,
@@ -154,19 +155,6 @@ fn endpoints(broker: &ApiBroker, leaders: ChunkSet<NodeId>) -> Vec<NodeEndpoint>
             ..Default::default()
         })
         .collect()
-}
-
-/// Resolves the file regions of the records that are to be sent directly from segment files.
-/// Returns `false` if a file was deleted or replaced after its partition was evaluated, while the
-/// response waited for other partitions.
-pub(super) fn resolve_file_regions(broker: &ApiBroker, topics: &mut [FetchTopicStatus]) -> bool {
-    topics.iter_mut().flat_map(|topic| &mut topic.partitions).all(|part| {
-        // An earlier attempt may have resolved records that the partition no longer returns.
-        part.file_region = None;
-        let Some(place) = part.batches.unread else { return true };
-        part.file_region = part.id.ok().and_then(|id| broker.store.file_run(id, place));
-        part.file_region.is_some()
-    })
 }
 
 /// Sets `current_leader` if the request went to the wrong leader or had a stale epoch. Returns the

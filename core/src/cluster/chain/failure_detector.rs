@@ -36,6 +36,20 @@ pub(crate) struct SealWriter {
     pub(crate) nonce: u128,
 }
 
+/// A period in which a broker has refused every new connection. A firewall or a proxy also refuses for a
+/// live broker, so this only selects which of its published leases a seal waits for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefusalPeriod {
+    pub(crate) first_at: Timestamp,
+    pub(crate) last_at: Timestamp,
+    pub(crate) short_lease_ms: u64,
+}
+
+/// Returns the time to wait for a lease, which is a tenth longer to allow for clock drift.
+const fn timeout_for(lease_ms: u64) -> u64 {
+    lease_ms + lease_ms / 10
+}
+
 /// The next step of a failure detector.
 #[derive(Clone, Debug)]
 enum DetectorStep {
@@ -67,6 +81,7 @@ pub(crate) struct FailureDetector {
     incarnation: Incarnation,
     /// The time for which the journal may go without a write; 0 if the process is known to be dead.
     timeout_ms: u64,
+    refusals: Option<RefusalPeriod>,
     /// The polling interval. The last write may be up to this much older than observed.
     pub(crate) poll_interval_ms: u64,
     /// The time at which the next object was last found missing, and (next field) a time after
@@ -97,12 +112,12 @@ pub(crate) struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// Creates a detector for an incarnation. The timeout is a tenth longer than the lease to allow
-    /// for clock drift.
+    /// Creates a detector for an incarnation with the given long lease.
     pub(crate) fn new(incarnation: Incarnation, lease_ms: u64) -> Self {
         Self {
             incarnation,
-            timeout_ms: lease_ms + lease_ms / 10,
+            timeout_ms: timeout_for(lease_ms),
+            refusals: None,
             poll_interval_ms: (lease_ms / 3).max(1),
             missed_at: Timestamp::default(),
             alive_at: Timestamp::default(),
@@ -128,6 +143,30 @@ impl FailureDetector {
 
     pub(crate) const fn waits_for_lease(&self) -> bool {
         self.timeout_ms > 0
+    }
+
+    /// Sets the current period of refusals. A new one makes the detector check the journal at once.
+    pub(crate) fn set_refusals(&mut self, now: Timestamp, refusals: Option<RefusalPeriod>) {
+        let is_polling = matches!(self.step, DetectorStep::Probing(_) | DetectorStep::Listing);
+        if is_polling && self.refusals.is_none() && refusals.is_some() {
+            self.next_at = self.next_at.min(now);
+        }
+        self.refusals = refusals;
+    }
+
+    /// Returns the earliest time of a seal, if the journal has not grown after `since`.
+    fn deadline(&self, now: Timestamp, since: Timestamp) -> Timestamp {
+        let long = since.after_ms(self.timeout_ms);
+        // A connection that gets no response is reported only after its timeout, so refusals expire.
+        let recent = self.refusals.filter(|it| now.ms_since(it.last_at) <= it.short_lease_ms / 2);
+        let short =
+            recent.map(|it| since.max(it.first_at).after_ms(timeout_for(it.short_lease_ms)));
+        short.map_or(long, |short| short.min(long)).max(self.grace_until)
+    }
+
+    fn next_poll_at(&self, now: Timestamp) -> Timestamp {
+        let while_refused_ms = self.refusals.map_or(u64::MAX, |it| (it.short_lease_ms / 6).max(1));
+        now.after_ms(self.poll_interval_ms.min(while_refused_ms))
     }
 
     pub(crate) const fn alive_at(&self) -> Timestamp {
@@ -181,15 +220,15 @@ impl FailureDetector {
         self.end = end;
         self.since = Some(now);
         self.alive_at = self.missed_at;
-        self.next_at = now.after_ms(self.poll_interval_ms);
+        self.next_at = self.next_poll_at(now);
     }
 
     /// Schedules the next check after finding no new object. The last check before the timeout is a
     /// LIST.
     fn wait(&mut self, now: Timestamp) {
-        let deadline = self.since.unwrap_or(now).after_ms(self.timeout_ms).max(self.grace_until);
+        let deadline = self.deadline(now, self.since.unwrap_or(now));
         self.missed_at = now;
-        self.next_at = now.after_ms(self.poll_interval_ms).min(deadline);
+        self.next_at = self.next_poll_at(now).min(deadline);
         self.step =
             if self.next_at < deadline { DetectorStep::Probing(0) } else { DetectorStep::Listing };
     }
@@ -325,8 +364,11 @@ impl FailureDetector {
                 Some(since) if end == self.end => since,
                 _ => return self.on_journal_grew(now, end),
             };
-            if since.after_ms(self.timeout_ms).max(self.grace_until) > now {
+            if self.deadline(now, since) > now {
                 return self.wait(now);
+            }
+            if since.after_ms(self.timeout_ms) > now {
+                mark!(ShortLeaseExpired);
             }
         }
         self.end = end;

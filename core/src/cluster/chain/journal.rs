@@ -101,8 +101,9 @@ pub(crate) struct BucketJournal {
     /// Whether to add the batches of each new object to `locations`.
     pub(crate) tracks_locations: bool,
     pub(crate) locations: BatchLocations,
-    /// Until this time, an object is started only if the lease needs it.
-    pub(crate) paused_until: Timestamp,
+    /// Until this time, an object is started only as a heartbeat, and (next field) their interval meanwhile.
+    paused_until: Timestamp,
+    paused_heartbeat_ms: u64,
     sealed_at: Option<u64>,
 }
 
@@ -125,6 +126,7 @@ impl BucketJournal {
             tracks_locations: false,
             locations: Vec::new(),
             paused_until: Timestamp::default(),
+            paused_heartbeat_ms: 0,
             sealed_at: None,
         }
     }
@@ -151,6 +153,11 @@ impl BucketJournal {
     /// Writes the next object at once, even if it is empty.
     pub(crate) const fn write_now(&mut self) {
         self.needs_lease_renewal = true;
+    }
+
+    /// Starts no object until the given time, except one every `heartbeat_ms`.
+    pub(crate) const fn pause(&mut self, until: Timestamp, heartbeat_ms: u64) {
+        (self.paused_until, self.paused_heartbeat_ms) = (until, heartbeat_ms);
     }
 
     pub(crate) const fn last_commit_at(&self) -> Timestamp {
@@ -246,6 +253,7 @@ impl BucketJournal {
         let data = envelope::pack_batches(
             header,
             changes::encode(&changes),
+            changes::shared_records(&changes),
         );
         let put = ConditionalPut::of_packed(keys::journal(self.incarnation, number), nonce, data);
         let op = put.op();
@@ -288,9 +296,10 @@ impl BucketJournal {
         if self.needs_lease_renewal {
             return Some(Timestamp::default());
         }
-        let heartbeat_at = self.last_put_at.after_ms(heartbeat_ms);
+        let resumes_at = self.paused_until.min(self.last_put_at.after_ms(self.paused_heartbeat_ms));
+        let heartbeat_at = self.last_put_at.after_ms(heartbeat_ms).max(resumes_at);
         if self.open.bytes >= OBJECT_BYTES {
-            return Some(self.paused_until.min(heartbeat_at));
+            return Some(resumes_at);
         }
         if self.open.turns.is_empty() {
             return Some(heartbeat_at);
@@ -435,11 +444,20 @@ mod tests {
     fn pause_delays_turns_but_not_heartbeats() {
         let mut journal = journal();
         assert_eq!(begin(&mut journal, 0), Some(0));
-        journal.paused_until = Timestamp(0).after_ms(HEARTBEAT_MS + 500);
+        journal.pause(Timestamp(0).after_ms(HEARTBEAT_MS + 500), HEARTBEAT_MS);
         add(&mut journal, 1, 1);
         assert_eq!(begin(&mut journal, 999_000), None);
         assert_eq!(begin(&mut journal, 1_000_000), Some(1));
         add(&mut journal, 1_000_001, 2);
+        assert_eq!(journal.next_timeout(HEARTBEAT_MS), Some(journal.paused_until));
+    }
+
+    #[test]
+    fn heartbeats_for_a_short_lease_do_not_cut_a_pause_short() {
+        let mut journal = journal();
+        assert_eq!(begin(&mut journal, 0), Some(0));
+        journal.pause(Timestamp(0).after_ms(2 * HEARTBEAT_MS), 3 * HEARTBEAT_MS);
+        add(&mut journal, 1, 1);
         assert_eq!(journal.next_timeout(HEARTBEAT_MS), Some(journal.paused_until));
     }
 

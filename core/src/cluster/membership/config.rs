@@ -26,6 +26,8 @@ pub(crate) struct MembershipConfig {
     pub(super) keeps_partitions: bool,
     /// The lease duration. A broker that writes nothing for this long may be sealed.
     pub(super) lease_ms: u64,
+    /// The [short lease](super::lease), which is at most `lease_ms`.
+    pub(super) short_lease_ms: u64,
     /// The minimum interval between two journal objects.
     pub(super) linger_ms: u64,
     /// The interval of polling for metadata objects that no ping has announced.
@@ -70,6 +72,7 @@ impl MembershipConfig {
             keeps_partitions: config.keeps_partitions,
             skipped_producer_ids: config.skipped_producer_ids(),
             lease_ms,
+            short_lease_ms: config.short_lease_ms(),
             linger_ms: config.verdict_bucket_linger_ms,
             poll_ms: config.verdict_bucket_poll_ms,
             log_check_interval_ms: log_check_interval_ms(config),
@@ -93,6 +96,11 @@ impl MembershipConfig {
             entropy: config.entropy,
             bootstrap_records,
         }
+    }
+
+    pub(super) fn published_short_lease_ms(&self) -> Option<u32> {
+        let ms = u32::try_from(self.short_lease_ms).expect("the property has an upper limit");
+        (self.short_lease_ms < self.lease_ms).then_some(ms)
     }
 
     /// Updates every field that derives from a dynamic property.

@@ -17,6 +17,7 @@
 //! `End` entry. The others take over at a seal without waiting for the lease, so the broker must have
 //! stopped serving by then.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::op_kind::{BucketOpKind, RetriedOpKind};
@@ -53,7 +54,7 @@ pub(super) enum MembershipPhase {
     /// Reading the entry with which the [previous incarnation](super::replacement) joined.
     ReadingPredecessor(Incarnation),
     /// Sealing the previous incarnation.
-    SealingPredecessor(Incarnation, FailureDetector),
+    SealingPredecessor(Incarnation, Box<FailureDetector>),
     /// Writing the `Join` entry.
     Joining,
     /// The broker has joined the cluster.

@@ -1,7 +1,12 @@
-//! The broker's lease, and the lag of the bucket behind the broker.
+//! The broker's leases, and the lag of the bucket behind the broker.
 //!
-//! No broker seals an incarnation until a lease has passed since the PUT of its newest committed
-//! object started. Each broker publishes its lease when it joins, and the others use that value.
+//! A broker publishes two leases when it joins. Both count from the start of the PUT of its newest
+//! committed journal object.
+//!
+//! * No broker seals the incarnation before the *short* lease has passed, so it bounds the responses from
+//!   memory. After it has lapsed, such a response only waits for the next commit.
+//! * The others wait for the *long* lease, `verdict.lease.ms`, unless the broker
+//!   [refuses their connections](super::refusals). All timeouts derive from this one.
 
 use super::Membership;
 use super::join_and_leave::MembershipPhase;
@@ -46,7 +51,7 @@ impl Membership {
         let before = core::mem::replace(&mut self.now, now);
         self.view.config.policy.now_ms = now.wall_ms;
         let by_wall_ms = u64::try_from(now.wall_ms.saturating_sub(before.wall_ms)).unwrap_or(0);
-        if by_wall_ms <= now.at.ms_since(before.at) + self.view.config.lease_ms / 20 {
+        if by_wall_ms <= now.at.ms_since(before.at) + self.view.config.short_lease_ms / 20 {
             return;
         }
         self.wake();
@@ -89,7 +94,7 @@ impl Membership {
         // A broker that has left gave up all its partitions beforehand.
         let Some(journal) = &self.view.journal else { return self.view.phase.is_leaving() };
         let is_leased =
-            |at: Timestamp| now < at.after_ms(self.view.config.lease_ms) || at >= known_at;
+            |at: Timestamp| now < at.after_ms(self.view.config.short_lease_ms) || at >= known_at;
         journal.lease_renewed_at().is_some_and(is_leased)
     }
 

@@ -35,6 +35,7 @@ mod outbox;
 mod pause;
 pub(super) mod probe;
 mod reachability;
+mod refusals;
 mod replacement;
 mod shutdown;
 mod view;

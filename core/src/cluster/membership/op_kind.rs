@@ -39,6 +39,8 @@ pub(super) enum RetriedOpKind {
     CheckCopy(u64, Bytes),
     /// A read of the metadata object in which the previous incarnation joined.
     ReadPredecessor,
+    /// A read of the metadata object in which this incarnation of another broker joined.
+    ReadShortLease(Incarnation),
     ReadRetirementMarker(u64),
     JournalCheck(CheckOpKind),
     WriteCopy,
@@ -87,6 +89,7 @@ impl RetriedOpKind {
                 | Self::ProbePastEnd(_)
                 | Self::CheckCopy(..)
                 | Self::ReadPredecessor
+                | Self::ReadShortLease(_)
                 | Self::ReadRetirementMarker(_)
                 | Self::JournalCheck(_)
                 | Self::WriteCopy

@@ -351,6 +351,7 @@ impl Membership {
                 self.integrity.on_copy_checked(number, bytes, outcome, &mut self.out);
             }
             RetriedOpKind::ReadPredecessor => self.on_predecessor_read(outcome),
+            RetriedOpKind::ReadShortLease(broker) => self.on_short_lease_read(now, broker, outcome),
             RetriedOpKind::ReadRetirementMarker(id) => self.on_retirement_marker_read(id, &outcome),
             RetriedOpKind::JournalCheck(kind) => self.on_journal_check_result(now, kind, outcome),
             RetriedOpKind::WriteCopy => self.integrity.on_copy_written(),

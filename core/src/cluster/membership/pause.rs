@@ -11,8 +11,10 @@ impl Membership {
     pub(super) fn pause_journal(&mut self, now: Timestamp, pause_ms: Option<u32>) {
         let (Some(ms), Some(journal)) = (pause_ms, &mut self.view.journal) else { return };
         mark!(JournalPaused);
-        // Heartbeats continue during a pause, so the lease is not at risk.
-        journal.paused_until = now.after_ms(u64::from(ms).min(self.view.config.lease_ms / 3));
+        // A heartbeat carries the waiting changes. Only those for the long lease continue, so the short
+        // one may lapse, which delays reads as the pause delays writes.
+        let heartbeat_ms = self.view.config.lease_ms / 3;
+        journal.pause(now.after_ms(u64::from(ms).min(heartbeat_ms)), heartbeat_ms);
         // The pauses must overlap, so the other brokers cannot wait for their next poll.
         self.reachability.propagate_metadata(now, &self.view);
     }

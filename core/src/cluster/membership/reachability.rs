@@ -1,5 +1,5 @@
 //! Brokers [ping](crate::cluster::peer_ping) each other periodically, and after a metadata change.
-//! No guarantee about stored data depends on pings. They serve four purposes:
+//! No guarantee about stored data depends on pings. They serve five purposes:
 //!
 //! * A starting broker confirms that the others use its bucket, and not the one that it was copied
 //!   from. A broker [accepts a ping](crate::cluster::peer_identity) only in that case.
@@ -8,20 +8,26 @@
 //!   silently.
 //! * Links that stay broken are reported, which leads to an [isolation](super::isolation). A crashed
 //!   broker does not respond either, so a link counts only if the other broker's journal still grows.
+//! * A broker that [refuses](super::refusals) them is sealed sooner.
 //!
-//! Each broker pings at a rate that follows from its own lease, so timeouts use the longest lease.
+//! Each broker pings at a rate that follows from its own leases, so timeouts use the longest lease.
 
 use alloc::collections::VecDeque;
 
 use verdict_collections::{ChunkMap, ChunkSet};
 
+use super::op_kind::RetriedOpKind;
 use super::outbox::Outbox;
+use super::refusals::Refusals;
+use super::replacement::joining_process;
 use super::view::ClusterView;
 use super::{BrokerView, Membership, MembershipOutput};
 use crate::cluster::chain::failure_detector::FailureDetector;
 use crate::cluster::metadata::health_reports::HealthReport;
 use crate::cluster::peer_ping::{Ping, PingResponse};
-use crate::cluster::{Incarnation, MembershipEvent, NodeId};
+use crate::cluster::{
+    BucketOp, BucketOutcome, Incarnation, MembershipEvent, NodeId, PeerError, keys,
+};
 use crate::outstanding::OutstandingWork;
 use crate::time::Timestamp;
 
@@ -66,6 +72,7 @@ struct PeerState {
     /// Whether the broker is known to use this bucket: it has accepted a ping, written to the bucket,
     /// or joined after this process.
     is_confirmed: bool,
+    refusals: Refusals,
 }
 
 impl PeerState {
@@ -84,7 +91,14 @@ impl PeerState {
             || (!self.is_confirmed && self.waiting_ms(now) > lease_ms / 4)
     }
 
-    const fn complete_ping(&mut self, now: Timestamp, end: u64, response: Option<PingResponse>) {
+    /// Returns whether to read the broker's short lease.
+    fn complete_ping(
+        &mut self,
+        now: Timestamp,
+        end: u64,
+        result: Result<PingResponse, PeerError>,
+    ) -> bool {
+        let response = result.ok();
         self.in_flight = None;
         self.has_read = end;
         self.last_at = now;
@@ -96,6 +110,7 @@ impl PeerState {
             self.is_cut = false;
             self.is_confirmed = true;
         }
+        self.refusals.on_ping(now, result.err())
     }
 }
 
@@ -194,7 +209,7 @@ impl Reachability {
             if let Some(ping) = peer.in_flight
                 && now.ms_since(peer.last_at) >= timeout_ms
             {
-                peer.complete_ping(now, ping.end, None);
+                peer.complete_ping(now, ping.end, Err(PeerError::Disconnected));
                 // The next ping tries a new connection at once.
                 peer.last_at = Timestamp::default();
                 peer.timeouts += 1;
@@ -205,9 +220,9 @@ impl Reachability {
     }
 
     fn send_pings(&mut self, now: Timestamp, view: &ClusterView, out: &mut Outbox) {
-        let lease_ms = view.config.lease_ms;
+        let lease_ms = view.config.short_lease_ms;
         let target_end = self.unpropagated.back().map_or(0, |(end, _)| *end);
-        let unmonitored_ms = lease_ms * self.peers.len() as u64 / PINGS_PER_LEASE_MAX;
+        let unmonitored_ms = view.config.lease_ms * self.peers.len() as u64 / PINGS_PER_LEASE_MAX;
         for (incarnation, peer) in &mut self.peers {
             let is_new = peer.response.is_none() && peer.waiting_since.is_none();
             let interval_ms = if is_new || (peer.has_read < target_end && !peer.is_unresponsive) {
@@ -243,6 +258,13 @@ impl Reachability {
         }
         self.is_unreached |= now.ms_since(self.pinged_at) > lease_ms / 2
             && view.detectors.values().any(|it| has_written_after(it, self.pinged_at, lease_ms));
+    }
+
+    fn report_refusals(&self, now: Timestamp, view: &mut ClusterView) {
+        for (incarnation, detector) in &mut view.detectors {
+            let peer = self.peers.get(incarnation);
+            detector.set_refusals(now, peer.and_then(|peer| peer.refusals.period()));
+        }
     }
 
     /// Returns the brokers whose journals must be watched closely.
@@ -366,6 +388,7 @@ impl Membership {
             self.view.suspects = suspects;
             self.view.update_detectors(&mut self.out);
         }
+        reachability.report_refusals(now, &mut self.view);
         self.isolation.update(
             now,
             has_failing_disk,
@@ -380,17 +403,35 @@ impl Membership {
         &mut self,
         now: Timestamp,
         number: u64,
-        response: Option<PingResponse>,
+        result: Result<PingResponse, PeerError>,
     ) {
         self.wake();
-        for peer in self.reachability.peers.values_mut() {
-            if let Some(ping) = peer.in_flight.filter(|ping| ping.number == number) {
-                peer.complete_ping(now, ping.end, response);
+        for (&incarnation, peer) in &mut self.reachability.peers {
+            if let Some(ping) = peer.in_flight.filter(|ping| ping.number == number)
+                && peer.complete_ping(now, ping.end, result)
+            {
+                let join = BucketOp::Get { key: keys::metadata(incarnation.0) };
+                self.out.retries.push(RetriedOpKind::ReadShortLease(incarnation), join);
             }
         }
+        self.reachability.report_refusals(now, &mut self.view);
         // A periodic ping changes nothing that could not wait for the next check.
         if !self.reachability.unpropagated.is_empty() {
             self.reachability.check_now(now);
+        }
+    }
+
+    pub(super) fn on_short_lease_read(
+        &mut self,
+        now: Timestamp,
+        broker: Incarnation,
+        outcome: BucketOutcome,
+    ) {
+        // The incarnation may have ended during the read.
+        if let Some(peer) = self.reachability.peers.get_mut(&broker) {
+            let process = joining_process(outcome, broker);
+            peer.refusals.on_join_read(process.and_then(|it| it.short_lease_ms));
+            self.reachability.report_refusals(now, &mut self.view);
         }
     }
 

@@ -37,7 +37,10 @@ pub(super) struct Succession {
 }
 
 /// Returns what a process has published about itself, from the read of the object in which it joined.
-fn joining_process(outcome: BucketOutcome, incarnation: Incarnation) -> Option<JoiningProcess> {
+pub(super) fn joining_process(
+    outcome: BucketOutcome,
+    incarnation: Incarnation,
+) -> Option<JoiningProcess> {
     let object = VerifiedObject::new(outcome.into_bytes()?, incarnation.0).ok()?;
     entry::decode(&object.content).ok()?.into_iter().find_map(|entry| match entry {
         MetadataEntry::Join { process, .. } => Some(process),
@@ -97,7 +100,7 @@ impl Membership {
     }
 
     fn seal_predecessor(&mut self, incarnation: Incarnation, detector: FailureDetector) {
-        self.view.phase = MembershipPhase::SealingPredecessor(incarnation, detector);
+        self.view.phase = MembershipPhase::SealingPredecessor(incarnation, detector.into());
         self.out.ignore_results(|kind| matches!(kind, BucketOpKind::Predecessor));
     }
 
@@ -114,6 +117,7 @@ impl Membership {
                 replaces,
                 first: self.succession.first,
                 revision: REVISION,
+                short_lease_ms: self.view.config.published_short_lease_ms(),
             },
         });
         self.view.phase = MembershipPhase::Joining;

@@ -106,7 +106,7 @@ impl ClusterView {
     }
 
     pub(super) fn heartbeat_ms(&self) -> u64 {
-        (self.config.lease_ms / 3).max(1)
+        (self.config.short_lease_ms / 3).max(1)
     }
 
     pub(super) fn writer(&self) -> Incarnation {

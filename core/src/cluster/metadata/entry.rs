@@ -69,6 +69,8 @@ pub(crate) struct JoiningProcess {
     pub(crate) first: Option<Incarnation>,
     /// The process's [`REVISION`](crate::cluster::peer_protocol::REVISION).
     pub(crate) revision: u32,
+    /// The incarnation's short lease, if it is shorter than [`BrokerProperties::lease_ms`].
+    pub(crate) short_lease_ms: Option<u32>,
 }
 
 impl JoiningProcess {
@@ -81,6 +83,7 @@ impl JoiningProcess {
             put_incarnation(out, incarnation);
         }
         put_uvarint(out, self.revision);
+        put_uvarint(out, self.short_lease_ms.unwrap_or(0));
     }
 
     fn decode(reader: &mut RecordReader<'_>) -> Result<Self, RecordDecodeError> {
@@ -89,6 +92,8 @@ impl JoiningProcess {
             replaces: read_incarnation(reader)?,
             first: read_incarnation(reader)?,
             revision: if reader.is_empty() { 0 } else { reader.uvarint()? },
+            short_lease_ms: Some(if reader.is_empty() { 0 } else { reader.uvarint()? })
+                .filter(|&ms| ms > 0),
         })
     }
 }
@@ -380,6 +385,7 @@ mod tests {
                     replaces: Some(Incarnation(3)),
                     first: None,
                     revision: 1,
+                    short_lease_ms: Some(300),
                 },
             },
             MetadataEntry::End { incarnation: Incarnation(4), end: 17 },

@@ -6,6 +6,7 @@
 mod delayed_discovery;
 mod delayed_rejections;
 mod disk_probe;
+mod held_memory;
 mod output_barrier;
 mod unverified_requests;
 
@@ -104,6 +105,7 @@ impl ClusterRuntime {
     pub(super) fn handle(&mut self, broker: &mut ApiBroker, now: Now, mut input: Input) {
         let now = self.lease_time(now);
         self.membership.observe_clocks(now);
+        broker.api.file_regions.must_hold_responses = !self.membership.may_respond(now.at, now.at);
         // An input is large, so a client's request is examined without moving it.
         if let Input::Request { id, conn, version, client_id, request } = &input
             && JoinId::from_client_id(client_id).is_none()
@@ -156,8 +158,8 @@ impl ClusterRuntime {
                     membership.on_bucket_result(now.at, ticket, result);
                 }
                 ClusterInput::Answer { id, result } if id.0 >= MEMBERSHIP_ID_BASE => {
-                    let response = result.as_ref().ok().map(PingResponse::read);
-                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, response);
+                    let result = result.map(|response| PingResponse::read(&response));
+                    membership.on_ping_completed(now.at, id.0 - MEMBERSHIP_ID_BASE, result);
                 }
                 other => return Some(Input::Cluster(other.into())),
             },
@@ -218,7 +220,11 @@ impl ClusterRuntime {
     }
 
     pub(super) const fn description_memory_bytes(&self) -> usize {
-        self.barrier.description_bytes
+        self.barrier.descriptions.bytes()
+    }
+
+    pub(super) const fn fetch_memory_bytes(&self) -> usize {
+        self.barrier.fetches.bytes()
     }
 
     /// Lets the repetition of a bad read bypass the block cache.

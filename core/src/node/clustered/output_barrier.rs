@@ -13,8 +13,10 @@ use super::delayed_rejections::{DelayedRejections, must_delay};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use verdict_collections::ChunkMap;
 
+use super::held_memory::HeldMemory;
 use crate::api::ApiBroker;
 use crate::cluster::{ClusterOutput, ConfirmId, Membership};
 use crate::error::ErrorCode;
@@ -44,9 +46,10 @@ pub(super) struct OutputBarrier {
     awaiting_lease: VecDeque<HeldOutput>,
     released: VecDeque<Output>,
     delayed: DelayedRejections,
-    /// The memory of each held response that describes stored state, and (next field) its sum.
-    descriptions: ChunkMap<RequestId, usize>,
-    pub(super) description_bytes: usize,
+    /// The held responses that describe stored state.
+    pub(super) descriptions: HeldMemory,
+    /// The records of the Fetch responses that wait for the lease.
+    pub(super) fetches: HeldMemory,
 }
 
 impl OutputBarrier {
@@ -88,10 +91,8 @@ impl OutputBarrier {
         if let Output::Respond { id, response } = &output
             && !matches!(response, Response::Fetch(_))
             && let Some(request) = self.in_flight.get(id)
-            && let bytes @ 1.. = response.state_memory_bytes(request.version)
         {
-            self.descriptions.insert(*id, bytes);
-            self.description_bytes += bytes;
+            self.descriptions.add(*id, response.state_memory_bytes(request.version));
         }
         if let Some(turn) = required_turn(broker, &output) {
             self.uncommitted.entry(turn).or_default().push((now, output));
@@ -129,9 +130,16 @@ impl OutputBarrier {
         }
         mark!(AnswerHeld);
         match output {
-            // The file may be replaced while the response is held.
-            Output::Respond { id, response } if !response.files().is_empty() => self.disconnect(id),
             Output::Respond { id, .. } if membership.has_no_incarnation() => self.disconnect(id),
+            Output::Respond { id, response: Response::Fetch(mut fetch) } => {
+                // A file may be replaced while the response is held. The response refers to one only if
+                // the lease has lapsed during this very step.
+                fetch.remove_records_in_files();
+                self.fetches
+                    .add(id, fetch.records.iter().flatten().flatten().map(Bytes::len).sum());
+                let output = Output::Respond { id, response: Response::Fetch(fetch) };
+                self.awaiting_lease.push_back((produced_at, output));
+            }
             output => self.awaiting_lease.push_back((produced_at, output)),
         }
     }
@@ -184,10 +192,9 @@ impl OutputBarrier {
     }
 
     fn release_memory(&mut self, output: &Output) {
-        if self.description_bytes > 0
-            && let Output::Respond { id, .. } | Output::Disconnect { id, .. } = output
-        {
-            self.description_bytes -= self.descriptions.remove(id).unwrap_or(0);
+        if let Output::Respond { id, .. } | Output::Disconnect { id, .. } = output {
+            self.descriptions.remove(*id);
+            self.fetches.remove(*id);
         }
     }
 
@@ -260,7 +267,7 @@ impl OutputBarrier {
         work.add("requests without a response", self.in_flight.len());
         work.add("outputs waiting for a commit", self.uncommitted.len());
         work.add("responses waiting for metadata propagation", self.awaiting_propagation.len());
-        work.add("bytes of held descriptions", self.description_bytes);
+        work.add("bytes of held responses", self.descriptions.bytes() + self.fetches.bytes());
         work.add("responses waiting for a move", self.delayed.len());
         work.add("responses waiting for the lease", self.awaiting_lease.len());
     }

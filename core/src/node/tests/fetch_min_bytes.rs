@@ -15,7 +15,7 @@ struct FetchLimits {
 
 impl TestNode {
     /// Produces one record with a value of `bytes` bytes.
-    fn produce_sized(&mut self, to: &str, bytes: usize) {
+    pub(super) fn produce_sized(&mut self, to: &str, bytes: usize) {
         let mut batch = BatchBuilder::new(self.wall_ms());
         batch.push(Some(b"k"), Some(&alloc::vec![b'v'; bytes]), &[]);
         let request = produce(11, None, to, ValidatedRecords::Batch(batch.build()));

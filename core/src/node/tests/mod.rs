@@ -17,6 +17,7 @@ mod epoch_fencing;
 mod error_codes;
 mod fetch_min_bytes;
 mod fetch_session;
+mod file_regions;
 mod first_batches;
 mod hanging_transaction;
 mod in_bucket;

@@ -25,6 +25,7 @@ mod postgres;
 pub(crate) mod process_locks;
 mod rejected_puts;
 mod request;
+pub(crate) mod short_lease;
 mod store;
 #[cfg(not(madsim))]
 mod stored_evidence;

@@ -27,9 +27,10 @@ use crate::metrics::ServerMetrics;
 /// The maximum number of connections to one broker: the core's limit on requests in flight, plus a
 /// margin for requests that the core has abandoned.
 const CONNECTIONS_MAX: usize = 96;
-/// The backoff after a failed connection attempt. It doubles with each consecutive failure.
+/// The backoff after a failed connection attempt. It doubles with each consecutive failure, but stays
+/// short, because a seal after the short lease needs a recent refusal.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
-const BACKOFF_DOUBLINGS_MAX: u32 = 4;
+const BACKOFF_DOUBLINGS_MAX: u32 = 2;
 /// The minimum interval between log lines about an unreachable broker.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The ApiVersions version to send. All supported brokers accept it.
@@ -137,6 +138,22 @@ async fn send_request(
     (id, result)
 }
 
+/// Returns whether a new connection has failed as it does when no process listens. A proxy accepts such a
+/// connection and then closes it. A timeout, a missing route or an unknown name says nothing about the process.
+fn is_refusal(error: &ClientError) -> bool {
+    use std::io::ErrorKind::{
+        BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof,
+    };
+    match error {
+        ClientError::Closed => true,
+        ClientError::Io(error) => matches!(
+            error.kind(),
+            ConnectionRefused | ConnectionReset | ConnectionAborted | BrokenPipe | UnexpectedEof
+        ),
+        ClientError::Timeout | ClientError::Protocol(_) | ClientError::Refused(_) => false,
+    }
+}
+
 /// The pool of connections to one broker.
 struct PeerPool {
     broker: BrokerRegistration,
@@ -154,7 +171,7 @@ struct PeerPoolState {
     /// Open connections without a request in flight.
     idle: Vec<PeerConnection>,
     /// The requests that wait for a connection, oldest first.
-    waiting: VecDeque<oneshot::Sender<PeerConnection>>,
+    waiting: VecDeque<oneshot::Sender<Result<PeerConnection, PeerError>>>,
     /// The number of connection attempts in progress.
     connecting: usize,
     /// The number of consecutive failed connection attempts.
@@ -164,14 +181,15 @@ struct PeerPoolState {
 }
 
 impl PeerPoolState {
-    fn release(&mut self, mut connection: PeerConnection) {
+    fn release(&mut self, connection: PeerConnection) {
+        let mut offer = Ok(connection);
         while let Some(waiter) = self.waiting.pop_front() {
-            match waiter.send(connection) {
+            match waiter.send(offer) {
                 Ok(()) => return,
-                Err(unused) => connection = unused,
+                Err(unused) => offer = unused,
             }
         }
-        self.idle.push(connection);
+        self.idle.extend(offer);
     }
 }
 
@@ -197,7 +215,9 @@ impl PeerPool {
         let _permit = self.permits.acquire().await;
         let mut connection = match self.take_idle() {
             Some(connection) => connection,
-            None => self.wait_for_connection(context).await.map_err(|_| PeerError::Disconnected)?,
+            None => {
+                self.wait_for_connection(context).await.map_err(|_| PeerError::Disconnected)??
+            }
         };
         let versions = connection.api_versions.get(&(request.key()));
         if !versions.is_some_and(|(from, to)| (*from..=*to).contains(&version)) {
@@ -221,7 +241,7 @@ impl PeerPool {
     fn wait_for_connection(
         self: &Arc<Self>,
         context: &Arc<PeerContext>,
-    ) -> oneshot::Receiver<PeerConnection> {
+    ) -> oneshot::Receiver<Result<PeerConnection, PeerError>> {
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
         state.waiting.retain(|waiter| !waiter.is_closed());
@@ -243,10 +263,14 @@ impl PeerPool {
         };
         let mut state = self.state();
         state.connecting -= 1;
-        match result {
-            Ok(Ok(connection)) => state.release(connection),
-            _ if state.connecting < state.waiting.len() => drop(state.waiting.pop_front()),
-            _ => {}
+        match result.unwrap_or(Err(PeerError::Disconnected)) {
+            Ok(connection) => state.release(connection),
+            Err(error) if state.connecting < state.waiting.len() => {
+                let waiter = state.waiting.pop_front().expect("the queue is not empty");
+                // The request may have timed out.
+                let _ = waiter.send(Err(error));
+            }
+            Err(_) => {}
         }
     }
 
@@ -280,7 +304,8 @@ impl PeerPool {
                     state.failures += 1;
                     state.backoff_until = Some(Instant::now() + backoff);
                 }
-                Err(self.fail(context, &error.to_string()))
+                let failure = self.fail(context, &error.to_string());
+                Err(if is_refusal(&error) { PeerError::Refused } else { failure })
             }
         }
     }

@@ -41,9 +41,8 @@ const BUFFER_SIZES: [&str; 7] = [
     "log.cleaner.dedupe.buffer.size",
 ];
 
-/// The file descriptors for the cache of open files (64), HTTP connections (64), syncs, listeners,
-/// the runtime and logging.
-const BASE_FILES: u64 = 192;
+/// The file descriptors for HTTP connections (64), syncs, listeners, the runtime and logging.
+const BASE_FILES: u64 = 128;
 /// The file descriptors of a clustered broker for its bucket and the other brokers.
 const CLUSTER_FILES: u64 = 320;
 const BROKER_CONNECTIONS_MAX: usize = 1_024;
@@ -146,13 +145,24 @@ pub(super) const fn connections_for_memory(limit: u64) -> u64 {
 }
 
 /// Returns the maximum number of segment files that Fetch responses keep open.
-pub(crate) fn open_regions_max() -> u64 {
-    getrlimit(Resource::Nofile).current.map_or(u64::MAX, |files| files / 16).min(256)
+pub(crate) fn open_regions_max() -> usize {
+    share_of_files().min(16_384)
+}
+
+/// Returns the capacity of the cache of open files. Each partition that is being written needs one entry.
+pub(crate) fn cached_files_max() -> usize {
+    share_of_files().clamp(64, 16_384)
+}
+
+fn share_of_files() -> usize {
+    let files = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
+    files.unwrap_or(usize::MAX) / 16
 }
 
 /// Returns the number of connections that leave enough file descriptors for everything else.
 pub(super) fn connections_for_files(is_clustered: bool) -> Option<u64> {
-    let reserved = BASE_FILES + open_regions_max() + if is_clustered { CLUSTER_FILES } else { 0 };
+    let segments = (open_regions_max() + cached_files_max()) as u64;
+    let reserved = BASE_FILES + segments + if is_clustered { CLUSTER_FILES } else { 0 };
     let all = getrlimit(Resource::Nofile).current?.saturating_sub(reserved);
     Some(if is_clustered { all - (all / 5).min(BROKER_CONNECTIONS_MAX as u64) } else { all })
 }

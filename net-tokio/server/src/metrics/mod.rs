@@ -51,6 +51,8 @@ pub(crate) struct ServerMetrics {
     /// The total time spent running the node, in ns.
     busy_ns: AtomicU64,
     cpu_ns: AtomicU64,
+    /// The Fetch responses whose files the node has read itself.
+    blocking_fetches: AtomicU64,
     /// The connection counters of each listener, in listener order.
     pub(crate) listeners: Vec<ListenerMetrics>,
 }
@@ -89,6 +91,7 @@ impl ServerMetrics {
             turns: turns::LongestTurns::default(),
             busy_ns: AtomicU64::new(0),
             cpu_ns: AtomicU64::new(0),
+            blocking_fetches: AtomicU64::new(0),
             listeners: listeners.into_iter().map(listener).collect(),
         }
     }
@@ -149,6 +152,14 @@ impl ServerMetrics {
 
     pub(crate) fn cpu_time(&self) -> Duration {
         Duration::from_nanos(self.cpu_ns.load(Relaxed))
+    }
+
+    pub(crate) fn add_blocking_fetch(&self) {
+        self.blocking_fetches.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn blocking_fetches(&self) -> u64 {
+        self.blocking_fetches.load(Relaxed)
     }
 
     /// Records a new connection on a listener.

@@ -16,6 +16,7 @@ use verdict_core::store::export::JOURNAL_FILES;
 use super::dir_names::DirNames;
 use super::direct_journal::DirectJournal;
 use super::handle_cache::HandleCache;
+use super::prefetch::Prefetcher;
 use super::write_back::{WriteBack, WriteOut};
 use super::{
     FileSystem, IoHints, LockKind, OpenRegion, VolumeUsage, cache_dir, kafka_dir, private_files,
@@ -160,7 +161,8 @@ pub struct DiskFiles {
     /// Each [`OpenRegion`] holds a clone.
     open_regions: Arc<()>,
     /// Each region may hold its own file descriptor, and a slow peer can hold it for a long time.
-    open_regions_max: u64,
+    open_regions_max: usize,
+    prefetcher: Arc<Prefetcher>,
     /// A full disk fails every retry, and the store reports it, so only the first failure is logged.
     has_logged_no_space: AtomicBool,
 }
@@ -171,9 +173,11 @@ impl DiskFiles {
     pub fn new(dir: DataDir) -> Self {
         let start = || WriteBack::start(dir.root.clone(), write_out(Arc::clone(&dir.lock)));
         let write_back = (!dir.is_cache).then(start);
+        let hints = write_back.as_ref().map(|it| Arc::clone(it.io_hints()));
         Self {
             dir,
-            handles: HandleCache::default(),
+            prefetcher: Arc::new(Prefetcher::new(hints)),
+            handles: HandleCache::new(resources::cached_files_max()),
             journal: Mutex::default(),
             write_back,
             open_regions: Arc::new(()),
@@ -418,9 +422,6 @@ impl FileSystem for DiskFiles {
     }
 
     fn open(&self, region: &FileRegion) -> Option<OpenRegion> {
-        if Arc::strong_count(&self.open_regions) as u64 > self.open_regions_max {
-            return None;
-        }
         let path = self.dir.names.translate(&region.path);
         let path = path.as_str();
         // Do not cache a handle that is opened here, because the file may be being removed
@@ -431,7 +432,18 @@ impl FileSystem for DiskFiles {
         };
         let position = region.position;
         let length = region.length;
-        Some(OpenRegion { file, position, length, _open: Arc::clone(&self.open_regions) })
+        let prefetcher = Arc::clone(&self.prefetcher);
+        Some(OpenRegion {
+            file,
+            position,
+            length,
+            prefetcher,
+            _open: Arc::clone(&self.open_regions),
+        })
+    }
+
+    fn free_regions(&self) -> usize {
+        self.open_regions_max.saturating_sub(Arc::strong_count(&self.open_regions) - 1)
     }
 
     fn lights(&self) -> Option<Arc<IoHints>> {

@@ -6,27 +6,40 @@
 //! Files are never opened or closed while the lock is held. Both can block on the disk, and the
 //! last close of a removed segment frees all its blocks, which would delay journal writes.
 
+use std::collections::BTreeMap;
 use std::fs::File;
+use std::ops::Bound::{Excluded, Included};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The capacity of the cache: enough for the two journal files, and the log and index files of a
-/// dozen partitions.
-const OPEN_FILES_MAX: usize = 64;
-
 /// A bounded set of open files by path.
-#[derive(Default)]
-pub(super) struct HandleCache(Mutex<HandleCacheState>);
+pub(super) struct HandleCache {
+    capacity: usize,
+    state: Mutex<HandleCacheState>,
+}
 
 #[derive(Default)]
 struct HandleCacheState {
-    /// Ordered with the most recently used last. The list is short, so a scan is cheaper than a
-    /// map.
-    files: Vec<(Box<str>, Arc<File>)>,
+    /// Each file with the number of its last use.
+    files: BTreeMap<String, (Arc<File>, u64)>,
+    uses: u64,
     /// The number of invalidations so far.
     invalidations: u64,
 }
 
+impl HandleCacheState {
+    /// Removes the eighth of the files that were used longest ago, so that few insertions need a scan.
+    fn remove_oldest(&mut self) -> Vec<(String, (Arc<File>, u64))> {
+        let mut uses: Vec<u64> = self.files.values().map(|(_, used)| *used).collect();
+        let newest_removed = *uses.select_nth_unstable(self.files.len() / 8).1;
+        self.files.extract_if(.., |_, (_, used)| *used <= newest_removed).collect()
+    }
+}
+
 impl HandleCache {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { capacity, state: Mutex::default() }
+    }
+
     /// Returns the cached handle for a path, or opens the file with `open`.
     pub(super) fn get(
         &self,
@@ -34,21 +47,21 @@ impl HandleCache {
         open: impl FnOnce() -> std::io::Result<File>,
     ) -> std::io::Result<Arc<File>> {
         let mut state = self.lock();
-        if let Some(index) = state.files.iter().rposition(|(name, _)| **name == *path) {
-            let file = Arc::clone(&state.files[index].1);
-            state.files[index..].rotate_left(1);
-            return Ok(file);
+        state.uses += 1;
+        let HandleCacheState { uses, invalidations, .. } = *state;
+        if let Some((file, used)) = state.files.get_mut(path) {
+            *used = uses;
+            return Ok(Arc::clone(file));
         }
-        let invalidations = state.invalidations;
         drop(state);
         let file = Arc::new(open()?);
         let mut state = self.lock();
         // After a concurrent invalidation the path may refer to a different file, so do not cache
         // the handle.
         if state.invalidations == invalidations {
-            state.files.push((path.into(), Arc::clone(&file)));
+            state.files.entry(path.to_owned()).or_insert_with(|| (Arc::clone(&file), uses));
         }
-        let oldest = (state.files.len() > OPEN_FILES_MAX).then(|| state.files.remove(0));
+        let oldest = (state.files.len() > self.capacity).then(|| state.remove_oldest());
         drop(state);
         drop(oldest);
         Ok(file)
@@ -56,24 +69,23 @@ impl HandleCache {
 
     /// Returns the handle for a path if it is cached.
     pub(super) fn get_cached(&self, path: &str) -> Option<Arc<File>> {
-        let state = self.lock();
-        state.files.iter().rev().find(|(name, _)| **name == *path).map(|(_, file)| Arc::clone(file))
+        self.lock().files.get(path).map(|(file, _)| Arc::clone(file))
     }
 
     /// Invalidates a path and all files below it.
     pub(super) fn forget(&self, path: &str) {
-        let is_gone = |name: &str| {
-            name.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        // The character after the slash is the digit zero.
+        let below = (Included(format!("{path}/")), Excluded(format!("{path}0")));
         let mut state = self.lock();
         state.invalidations += 1;
-        let removed: Vec<_> = state.files.extract_if(.., |(name, _)| is_gone(name)).collect();
+        let removed = state.files.remove(path);
+        let removed_below: Vec<_> = state.files.extract_if(below, |_, _| true).collect();
         drop(state);
-        drop(removed);
+        drop((removed, removed_below));
     }
 
     fn lock(&self) -> MutexGuard<'_, HandleCacheState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -83,9 +95,9 @@ mod tests {
 
     #[test]
     fn lock_is_not_held_while_a_file_is_opened() {
-        let handles = HandleCache::default();
+        let handles = HandleCache::new(64);
         let open = || {
-            assert!(handles.0.try_lock().is_ok());
+            assert!(handles.state.try_lock().is_ok());
             tempfile::tempfile()
         };
         let file = handles.get("t-0/a", open).unwrap();
@@ -93,8 +105,31 @@ mod tests {
     }
 
     #[test]
+    fn full_cache_closes_the_files_that_were_used_longest_ago() {
+        let handles = HandleCache::new(3);
+        for path in ["a", "b", "c", "a", "d"] {
+            handles.get(path, tempfile::tempfile).unwrap();
+        }
+        assert_eq!(
+            ["a", "b", "c", "d"].map(|it| handles.get_cached(it).is_some()),
+            [true, false, true, true]
+        );
+    }
+
+    #[test]
+    fn forgetting_a_directory_keeps_those_whose_name_starts_alike() {
+        let handles = HandleCache::new(64);
+        let paths = ["t-1/a", "t-10/a", "t-1-0/a"];
+        for path in paths {
+            handles.get(path, tempfile::tempfile).unwrap();
+        }
+        handles.forget("t-1");
+        assert_eq!(paths.map(|it| handles.get_cached(it).is_some()), [false, true, true]);
+    }
+
+    #[test]
     fn file_removed_while_being_opened_is_not_cached() {
-        let handles = HandleCache::default();
+        let handles = HandleCache::new(64);
         handles.get("t-0/a", || tempfile::tempfile().inspect(|_| handles.forget("t-0"))).unwrap();
         assert!(handles.get_cached("t-0/a").is_none());
     }

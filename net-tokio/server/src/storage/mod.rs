@@ -13,6 +13,7 @@ mod in_memory_disk;
 mod io_hints;
 mod kafka_dir;
 mod kafka_lock;
+pub(crate) mod prefetch;
 #[doc(hidden)]
 pub mod private_files;
 mod stopped_logs;
@@ -55,10 +56,15 @@ pub trait FileSystem: Send + Sync + 'static {
 
     /// Opens a file region of a response for zero-copy sending. Must be called before the node
     /// receives another input, after which the path may refer to a different file. Returns `None`
-    /// if the region cannot be opened or too many are open; the caller must then read the bytes
+    /// if the region cannot be opened; the caller must then read the bytes
     /// immediately.
     fn open(&self, _run: &FileRegion) -> Option<OpenRegion> {
         None
+    }
+
+    /// Returns the number of regions that may still be opened.
+    fn free_regions(&self) -> usize {
+        usize::MAX
     }
 
     /// Returns the hints that control background write-back, or `None` if there is no write-back.
@@ -95,6 +101,7 @@ pub struct OpenRegion {
     pub position: u64,
     /// The length of the region in bytes.
     pub length: u64,
+    pub(crate) prefetcher: Arc<prefetch::Prefetcher>,
     /// A token whose reference count is the number of open regions.
     _open: Arc<()>,
 }

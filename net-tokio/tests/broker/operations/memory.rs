@@ -1,4 +1,4 @@
-//! Tests that consumers cannot make the broker exceed `verdict.memory.bytes`.
+//! Tests that consumers cannot make the broker exceed `verdict.memory.bytes` or its file descriptors.
 
 use std::io::{self, Write};
 
@@ -60,4 +60,43 @@ fn tls_consumers_stay_within_the_memory_limit() {
             "security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location={stores}/ca.pem"
         ),
     );
+}
+
+#[test]
+fn fetch_of_more_partitions_than_file_descriptors_does_not_block_the_node() {
+    let mut limited = std::process::Command::new("/bin/sh");
+    limited.args(["-c", r#"ulimit -n 400 && exec "$0" "$@""#, super::VERDICT]);
+    let sends_all_from_files =
+        [("KAFKA_VERDICT_SENDFILE_MIN_BYTES", "1"), ("KAFKA_VERDICT_CACHE_BYTES", "0")];
+    let broker = Broker::start_as(limited, &sends_all_from_files);
+    broker.run("topic create wide --partitions 500");
+    let records: String =
+        (0..500).map(|index| format!("{{\"partition\": {index}, \"value\": \"x\"}}\n")).collect();
+    broker.pipe(&records, "topic produce wide --json");
+    assert_eq!(broker.run("topic consume wide --until-end").lines().count(), 500);
+    super::assert_contains(
+        &broker.get("/metrics", None),
+        &["verdict_node_blocking_fetches_total 0\n"],
+    );
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux has transparent huge pages")]
+fn only_the_buffer_of_the_journal_gets_huge_pages() {
+    let broker = Broker::start(&[]);
+    broker.run("topic create large");
+    broker.pipe(&"x".repeat(500_000), "topic produce large");
+    let read = |name: &str| {
+        std::fs::read_to_string(format!("/proc/{}/{name}", broker.child.id())).unwrap()
+    };
+    assert!(!read("status").contains("THP_enabled:\t1"));
+    let mode = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    if !mode.is_ok_and(|mode| mode.contains("[madvise]") || mode.contains("[always]"))
+        || !read("smaps").contains(" hg")
+    {
+        return crate::support::report_skipped("this machine has no huge pages or no direct I/O");
+    }
+    let memory = read("smaps_rollup");
+    let huge = memory.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).unwrap();
+    assert_ne!(huge.trim(), "0 kB");
 }

@@ -3,6 +3,7 @@
 
 mod commands;
 mod console_access;
+mod failover;
 mod memory;
 mod monitoring;
 mod unenforced_acls;
@@ -38,9 +39,12 @@ struct Outcome {
 
 impl Broker {
     fn start(variables: &[(&str, &str)]) -> Self {
+        Self::start_as(Command::new(VERDICT), variables)
+    }
+
+    fn start_as(mut command: Command, variables: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let http = crate::support::reserved_address();
-        let mut command = Command::new(VERDICT);
         command
             .args(["serve", "--config-from-env"])
             .env_clear()

@@ -253,11 +253,6 @@ exemptions! {
                 after it has sent that request to another broker.",
         reason: "A listed replica passes on the response of the leader."
     }
-    HeldFetch = "held-fetch" {
-        scope: "A healthy broker with a bucket closes the connection of a Fetch.",
-        reason: "A response that must wait for the lease is dropped if it refers to a file, \
-                which may be replaced meanwhile."
-    }
     LeftCluster = "left-cluster" {
         scope: "A stopping broker that has left its cluster need not report that it cannot reach the \
                 bucket or another broker.",

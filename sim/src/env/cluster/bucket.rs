@@ -378,8 +378,7 @@ impl SimBucket {
         if scheduler.choices.chance(Label::BucketCut, cut) {
             self.begin_outage(scheduler, broker);
         }
-        let cut_until = self.cut_until_us.get(&broker);
-        if cut_until.is_some_and(|until| *until > now_us)
+        if self.is_cut_off(broker, now_us)
             || (self.segments_cut_until_us > now_us && op.key().starts_with("segments/"))
         {
             return BucketOpFate::RequestLost;
@@ -399,6 +398,10 @@ impl SimBucket {
         let index = scheduler.choices.below(Label::BucketFate, if is_put { 6 } else { 4 }) as usize;
         // Only a PUT can report an existing object.
         fates[if is_put || index < 2 { index } else { index + 2 }]
+    }
+
+    pub(super) fn is_cut_off(&self, broker: usize, now_us: u64) -> bool {
+        self.cut_until_us.get(&broker).is_some_and(|until| *until > now_us)
     }
 
     /// Makes the bucket unreachable from a broker until the given time.

@@ -38,6 +38,15 @@ pub(super) struct JournalPut<'a> {
     pub(super) sent_us: u64,
 }
 
+/// The leases that start with the PUT of a journal object.
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    writer: Host,
+    sent_us: u64,
+    short_us: u64,
+    long_us: u64,
+}
+
 /// A request that a broker may serve only as the leader of a partition.
 #[derive(Clone, Copy, Debug)]
 struct LedRequest {
@@ -55,10 +64,12 @@ struct LedRequest {
 /// The true leases of the brokers, and the requests that depend on them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseTracker {
-    /// Per host: the time without a journal object after which another broker may seal its journal.
-    timeouts_us: ChunkMap<Host, u64>,
-    /// Per journal object: its writer, and the earliest time at which that lease can have expired.
-    expiries_us: ChunkMap<String, (Host, u64)>,
+    /// Per host: the short lease of its process.
+    short_leases_us: ChunkMap<Host, u64>,
+    /// Per journal object: the leases that it has renewed.
+    renewals: ChunkMap<String, Renewal>,
+    /// Per broker: the last time at which it learned that another has refused a connection.
+    refused_us: ChunkMap<usize, u64>,
     /// The keys of the seals.
     seals: ChunkSet<String>,
     /// Per host: the time at which it sent the newest of its journal objects that exist.
@@ -77,15 +88,17 @@ impl LeaseTracker {
     }
 
     /// Records that the bucket stores an object in a live broker's journal. Asserts that a process
-    /// on another host has waited for the lease before sending it.
+    /// on another host has waited for the lease before sending it, which is the short one only after a refusal.
     pub(super) fn on_journal_put(&mut self, observer: &MetadataObserver, put: JournalPut<'_>) {
         let JournalPut { sender, key, data, sent_us } = put;
         let Some((prefix, number)) = key.rsplit_once("/journal/") else { return };
         let Some(owner) = observer.owner_of(key) else { return };
         let host = self.host_of(sender);
         if owner == host.broker as i32 + 1 && !MetadataObserver::is_seal(&batch::join(data)) {
-            let lease_us = observer.lease_ms(owner).unwrap_or(0) * 1_000;
-            self.expiries_us.entry(key.to_owned()).or_insert((host, sent_us + lease_us));
+            let long_us = observer.lease_ms(owner).unwrap_or(0) * 1_000;
+            let short_us = self.short_leases_us.get(&host).map_or(long_us, |us| long_us.min(*us));
+            let renewal = Renewal { writer: host, sent_us, short_us, long_us };
+            self.renewals.entry(key.to_owned()).or_insert(renewal);
             let renewed_us = self.renewed_us.entry(host).or_default();
             *renewed_us = sent_us.max(*renewed_us);
             return;
@@ -96,13 +109,17 @@ impl LeaseTracker {
         let has_ended =
             self.seals.range(key_before(IN_FLIGHT_MAX)..key.to_owned()).next().is_some();
         // A late seal in place of a deleted object ends nothing.
-        if !self.expiries_us.contains_key(key) {
+        if !self.renewals.contains_key(key) {
             self.seals.insert(key.to_owned());
         }
-        let expiry = self.expiries_us.get(&key_before(1)).filter(|_| !has_ended);
-        let Some(&(writer, expiry_us)) = expiry else { return };
+        let Some(renewal) = self.renewals.get(&key_before(1)).filter(|_| !has_ended) else {
+            return;
+        };
+        let was_refused = self.refused_us.get(&host.broker) > Some(&renewal.sent_us);
+        let expiry_us =
+            renewal.sent_us + if was_refused { renewal.short_us } else { renewal.long_us };
         assert!(
-            writer == host || sent_us >= expiry_us,
+            renewal.writer == host || sent_us >= expiry_us,
             "b{} sent the seal {key} at {sent_us} us, but the lease lasts until {expiry_us} us",
             host.broker
         );
@@ -114,9 +131,13 @@ impl LeaseTracker {
 }
 
 impl SimCluster {
-    /// Records the lease with which a broker starts.
+    pub(crate) fn note_refusal(&mut self, refused: usize, now_us: u64) {
+        self.leases.refused_us.insert(refused, now_us);
+    }
+
+    /// Records the short lease with which a broker starts.
     pub(crate) fn set_lease(&mut self, process: BrokerIncarnation, lease_ms: u64) {
-        self.leases.timeouts_us.insert(self.leases.host_of(process), lease_ms * 1_100);
+        self.leases.short_leases_us.insert(self.leases.host_of(process), lease_ms * 1_000);
     }
 
     /// Records that a broker has sent a DescribeProducers request to another broker.
@@ -192,7 +213,7 @@ impl SimCluster {
             ));
         }
         let renewed_us = self.leases.renewed_us.get(&host).copied().unwrap_or(0);
-        let timeout_us = self.leases.timeouts_us.get(&host).copied().unwrap_or(0);
+        let timeout_us = self.leases.short_leases_us.get(&host).map_or(0, |us| us + us / 10);
         (arrived_us >= renewed_us + timeout_us).then(|| {
             format!(
                 "it arrived at {arrived_us} us, the broker sent its newest journal object at \

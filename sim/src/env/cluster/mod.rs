@@ -19,6 +19,7 @@ mod leases;
 mod listings;
 mod peers;
 pub(crate) mod racks;
+mod refusals;
 mod roles;
 mod stale_responses;
 

@@ -8,6 +8,7 @@ use verdict_core::io::ConnId;
 use verdict_core::node::NodeView;
 use verdict_core::wire::{Request, Response};
 
+use super::refusals::Refusals;
 use crate::env::cluster::BrokerIncarnation;
 use crate::env::event_queue::ScheduledEvent;
 use crate::env::holds::{Held, MESSAGE_HOLD_US, ProtocolStep};
@@ -105,6 +106,7 @@ pub(crate) struct PeerNetwork {
     unreachable_until_us: ChunkMap<(usize, usize), u64>,
     /// The connections that have died silently.
     dead: ChunkSet<PeerConnections>,
+    pub(crate) refusals: Refusals,
     /// The older brokers that do not support WriteTxnMarkers v2.
     legacy_brokers: Vec<usize>,
 }
@@ -117,6 +119,7 @@ impl PeerNetwork {
             cut_until_us: ChunkMap::new(),
             unreachable_until_us: ChunkMap::new(),
             dead: ChunkSet::new(),
+            refusals: Refusals::default(),
             legacy_brokers,
         }
     }
@@ -150,6 +153,24 @@ impl PeerNetwork {
         let cuts = [(from, to), (to, from)].map(|direction| self.cut_until_us.get(&direction));
         cuts.contains(&Some(&u64::MAX))
             || self.unreachable_until_us.get(&(from, to)) == Some(&u64::MAX)
+    }
+
+    /// Fails a request at once if the address of its live destination refuses, and returns whether it did.
+    fn try_refuse(
+        &mut self,
+        scheduler: &mut Scheduler<'_>,
+        peer: &PeerRequest,
+        lacks_bucket: bool,
+    ) -> bool {
+        let now_us = scheduler.now_us;
+        let is_unreachable = self.unreachable_until_us.get(&(peer.from, peer.to)) > Some(&now_us);
+        if !self.refusals.refuses_while_alive(peer.to, now_us, lacks_bucket || is_unreachable) {
+            return false;
+        }
+        let conn = self.open(peer.clone());
+        self.complete(scheduler, conn, &Err(PeerError::Refused), 0);
+        self.remove(conn);
+        true
     }
 
     /// Sends a request. Returns it if a scripted fault holds or duplicates it.
@@ -370,6 +391,16 @@ impl Env {
         is_peer
     }
 
+    /// Fails an inter-broker request whose destination is down with a refusal, unless its host is lost too.
+    pub(crate) fn refuse_peer(&mut self, conn: ConnId) {
+        let Some(to) = self.peer(conn).map(|peer| peer.to) else { return };
+        self.with_cluster(|cluster, scheduler| {
+            if cluster.peers.refusals.refuses_while_down(to) {
+                cluster.peers.complete(scheduler, conn, &Err(PeerError::Refused), 0);
+            }
+        });
+    }
+
     /// Sometimes lets the name of a starting broker lead nowhere at first. Each of the others has its
     /// own cache of names.
     pub(crate) fn maybe_delay_name(&mut self, broker: usize) {
@@ -416,6 +447,11 @@ impl Env {
             is_abandoned: false,
         };
         let held = self.with_cluster(|cluster, scheduler| {
+            let bucket = cluster.bucket.as_ref();
+            let lacks_bucket = bucket.is_some_and(|it| it.is_cut_off(to, scheduler.now_us));
+            if cluster.peers.try_refuse(scheduler, &peer, lacks_bucket) {
+                return None;
+            }
             cluster.peers.send(scheduler, peer, version, request)
         });
         match held {

@@ -107,6 +107,9 @@ impl Broker {
     pub(in crate::world) fn pause_for(&mut self, env: &mut Env, us: u64) {
         self.trace_heading(env, StepKind::Fault, || format!("is paused for {} ms", us / 1_000));
         self.paused_until_us = env.now_us + us;
+        if let Some(cluster) = &mut env.cluster {
+            cluster.peers.refusals.note_paused(self.index, self.paused_until_us);
+        }
     }
 
     pub(crate) fn jump(&mut self, env: &mut Env, by_ms: i64) {

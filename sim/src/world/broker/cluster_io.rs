@@ -4,7 +4,7 @@ use bytes::Bytes;
 use verdict_core::batch;
 use verdict_core::cluster::{
     BucketAction, BucketOp, BucketTicket, ClusterInput, ClusterOutput, MetadataObserver,
-    ObjectVersion, RequestCause,
+    ObjectVersion, PeerError, RequestCause,
 };
 use verdict_core::io::Input;
 use verdict_core::time::Timestamp;
@@ -30,6 +30,11 @@ impl Broker {
             env.trace.event(env.now_us, TraceEventKind::Input, [2, self.index as u64, 0, 0]);
             if let (ClusterInput::Lead(lead), Some(cluster)) = (&input, &mut env.cluster) {
                 cluster.note_lead_received(self.index, lead.partition, lead.epoch);
+            }
+            if let ClusterInput::Answer { result: Err(PeerError::Refused), .. } = input
+                && let Some(cluster) = &mut env.cluster
+            {
+                cluster.note_refusal(self.index, env.now_us);
             }
             if let ClusterInput::Bucket { ticket: request, result } = input {
                 self.bucket_queue.on_result(queue_time(env), request, result);

@@ -21,6 +21,9 @@ use crate::trace::TraceEventKind;
 use crate::trace::timeline::story::Story;
 use crate::world::plan::set_property;
 
+/// The numbers of file regions that a driver can open in each step.
+const FREE_FILE_REGIONS: [(u32, usize); 4] = [(5, usize::MAX), (1, 0), (1, 1), (1, 2)];
+
 impl Broker {
     /// Requests a clean shutdown. The broker restarts afterwards.
     pub(crate) fn stop(&mut self, env: &mut Env) {
@@ -75,7 +78,9 @@ impl Broker {
         if let Some(cluster) = env.cluster.as_mut()
             && self.role == BrokerMode::InBucket
         {
-            cluster.set_lease(self.process(), config.verdict_lease_ms);
+            let lease_ms = config.short_lease_ms();
+            cluster.set_lease(self.process(), lease_ms);
+            env.draw_refusals(self.index, lease_ms < config.verdict_lease_ms);
         }
         self.syncs = config.verdict_durability == Durability::Fsync;
         self.uses_direct_io = self.syncs
@@ -88,6 +93,7 @@ impl Broker {
             config.limits.step_items = items;
             config.limits.index_bytes = items.get() as u64;
         }
+        self.free_file_regions = env.choices.weighted(Label::FileRegions, &FREE_FILE_REGIONS);
         self.memory = SimMemory::new(&mut config);
         self.node = Some(match self.role {
             BrokerMode::Standalone => Node::new(config),

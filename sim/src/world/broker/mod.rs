@@ -122,6 +122,8 @@ pub(crate) struct Broker {
     tick_at_us: Option<u64>,
     ticks_in_a_row: (u64, u32),
     paused_until_us: u64,
+    /// The file regions that the responses of one step may have.
+    free_file_regions: usize,
     conns: ChunkMap<ConnId, BrokerConnection>,
     /// The first connection that this process may yet accept, or `None` if it was replaced.
     next_accepted: Option<ConnId>,
@@ -201,6 +203,7 @@ impl Broker {
             tick_at_us: None,
             ticks_in_a_row: (0, 0),
             paused_until_us: 0,
+            free_file_regions: usize::MAX,
             conns: ChunkMap::new(),
             next_accepted: None,
             queued_requests: 0,
@@ -354,6 +357,7 @@ impl Broker {
         let mut marks_seen = MarkCounts::now();
         self.handles_tick = matches!(input, Input::Tick);
         if let Some(node) = &mut self.node {
+            node.set_free_file_regions(self.free_file_regions);
             node.handle(now, input);
         }
         self.update_timeline(env);

@@ -178,6 +178,7 @@ impl Broker {
         if self.node.is_none() || is_for_earlier_process {
             env.note_lost(conn, corr);
             env.note_refused(conn);
+            env.refuse_peer(conn);
             return env.break_link(conn);
         }
         env.trace.update_timeline(|timeline| {
@@ -374,10 +375,7 @@ impl Broker {
             if self.conns.get(&request.conn).is_some_and(|state| !state.has_responded) {
                 env.note_refused(request.conn);
             }
-        } else if env.has_protections
-            && !request.may_be_closed
-            && !env.exempts(Exemption::HeldFetch, request.api == "Fetch" && self.has_bucket())
-        {
+        } else if env.has_protections && !request.may_be_closed {
             env.check_close(request.conn, request.api);
         }
         env.break_link(request.conn);
@@ -389,10 +387,6 @@ impl Broker {
             .iter()
             .flat_map(|node| StateKind::ALL.iter().map(|kind| node.view().state_usage(*kind)));
         usages.any(|usage| usage.bytes >= usage.bytes_max)
-    }
-
-    fn has_bucket(&self) -> bool {
-        self.node.as_ref().is_some_and(|node| node.view().is_in_bucket())
     }
 
     /// Returns whether the node is neither starting, stopping nor cut off.
@@ -488,6 +482,10 @@ impl Broker {
         let (code, number) = response_hash_inputs(&response);
         let numbers = [id.0, code.cast_unsigned().into(), number.cast_unsigned(), 1];
         env.trace.event(env.now_us, TraceEventKind::Output, numbers);
+        assert!(
+            response.files().len() <= self.free_file_regions,
+            "a response has too many file regions"
+        );
         if !response.files().is_empty() {
             env.note_checked(Oracle::FileRegions);
         }

@@ -173,6 +173,7 @@ impl BrokerPlan {
         let lease_ms = restart_config::LEASES_MS[choices.below(Label::Bucket, 3) as usize];
         set("verdict.lease.ms", lease_ms.to_string());
         restart_config::draw_leases(choices, count, lease_ms, set);
+        restart_config::draw_short_leases(choices, count, lease_ms, set);
         restart_config::draw_cordon(choices, set);
         let interval = [128, 2, 5, 16][choices.below(Label::RestartConfig, 4) as usize];
         set("sim.metadata.snapshot.interval", interval.to_string());

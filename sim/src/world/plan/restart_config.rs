@@ -28,6 +28,23 @@ pub(super) fn draw_leases(
     }
 }
 
+/// In half of the worlds, gives most processes a short lease, which is a fraction of `shortest_ms`.
+pub(super) fn draw_short_leases(
+    choices: &mut ChoiceSource,
+    brokers: usize,
+    shortest_ms: u64,
+    set: &mut impl FnMut(&str, String),
+) {
+    if choices.below(Label::ShortLease, 2) == 0 {
+        return;
+    }
+    for (broker, prefix) in (0..brokers).flat_map(|at| [(at, ""), (at, OVERRIDE_PREFIX)]) {
+        let divisor = choices.weighted(Label::ShortLease, &[(4, 3), (1, 6), (1, 1)]);
+        let key = format!("{prefix}{BROKER_PREFIX}{broker}.verdict.lease.short.ms");
+        set(&key, (shortest_ms / divisor).max(100).to_string());
+    }
+}
+
 /// In two worlds of nine, one broker is cordoned until or from its first restart.
 pub(super) fn draw_cordon(choices: &mut ChoiceSource, set: &mut impl FnMut(&str, String)) {
     let (first, later) = match choices.below(Label::RestartConfig, 9) {

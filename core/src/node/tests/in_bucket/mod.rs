@@ -29,6 +29,7 @@ mod retention_defaults;
 mod salvage;
 mod segment_index;
 mod shared_objects;
+mod short_lease;
 mod snapshots;
 mod test_cluster;
 mod unenforced_acls;

@@ -64,6 +64,8 @@ pub(super) struct TestCluster {
     pub(super) cuts: Vec<(i32, i32)>,
     /// The connections that drop requests: their sender, destination and generation.
     pub(super) dead_connections: Vec<(i32, i32, u64)>,
+    /// A broker whose address refuses the others, whether or not it is running.
+    pub(super) refusing: Option<i32>,
     /// Whether no broker can reach the bucket.
     pub(super) is_bucket_down: bool,
     pub(super) now: Now,
@@ -107,6 +109,7 @@ impl TestCluster {
             isolated: None,
             cuts: Vec::new(),
             dead_connections: Vec::new(),
+            refusing: None,
             is_bucket_down: false,
             now: Now { at: Timestamp(1), wall_ms: 1_000_000 },
             configure,
@@ -243,6 +246,9 @@ impl TestCluster {
                 *count += 1;
             }
             ClusterOutput::Bucket { ticket, op } => self.perform(node, ticket, op),
+            ClusterOutput::Request { id, to, .. } if self.refusing == Some(to) => {
+                self.send_input(node, ClusterInput::Answer { id, result: Err(PeerError::Refused) });
+            }
             ClusterOutput::Request { to, .. } if self.drops(node, to) => {}
             ClusterOutput::Request { id, to, version, request } => {
                 self.peer_requests += 1;

@@ -21,6 +21,9 @@ pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &Mi
          which other clients waited. It is 0 below 1 ms.";
     let longest = metrics.turns.longest(tokio::time::Instant::now());
     out.single("verdict_node_longest_turn_seconds", "gauge", help, longest.as_secs_f64());
+    let help = "Fetch responses whose records were read while other clients waited, because a segment file \
+         could not be opened.";
+    out.single("verdict_node_blocking_fetches_total", "counter", help, metrics.blocking_fetches());
     for suffix in ["_percent", "percent_total"] {
         let name = format!("kafka_server_kafkarequesthandlerpool_requesthandleravgidle{suffix}");
         let help = "Idle fraction of the request handler over the last minute, from 0 to 1.";

@@ -5,13 +5,11 @@
 //! region, the connection is closed, because part of the response may already have been sent.
 //!
 //! A region that is not in the page cache is first read on another thread. Otherwise the read would
-//! block a thread that serves other connections.
+//! block a thread that serves other connections. The next regions are loaded at the same time.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -22,13 +20,16 @@ use verdict_transport::runtime;
 
 use crate::network::buffer_chain::BufferChain;
 use crate::network::stream::ConnectionStream;
-use crate::storage::OpenRegion;
 use crate::storage::file_regions::OpenRegions;
+use crate::storage::{OpenRegion, prefetch};
 
 /// The chunk size for reading a file that cannot be sent with `sendfile`.
 const READ_CHUNK_BYTES: u64 = 256 * 1024;
 /// The part of a region that is loaded into the page cache before it is sent.
 const LOAD_BYTES_MAX: u64 = 2 << 20;
+/// How far a response loads ahead of the region that it sends.
+const PREFETCH_BYTES_MAX: u64 = 8 << 20;
+const PREFETCH_REGIONS_MAX: usize = 16;
 /// A fast consumer's socket is always writable, so the task must yield to serve other connections.
 const YIELD_BYTES: usize = 1 << 20;
 
@@ -38,6 +39,8 @@ pub(crate) struct ResponseSend {
     /// The number of buffer bytes that have been sent.
     sent_bytes: usize,
     regions: VecDeque<RegionSend>,
+    /// Whether a region was not in the page cache, so that the next ones probably are not either.
+    is_cold: bool,
 }
 
 /// The unsent part of a file region.
@@ -51,6 +54,7 @@ struct RegionSend {
     buffer: Bytes,
     /// The position up to which the file is expected to be in the page cache.
     cached_end: u64,
+    is_prefetched: bool,
 }
 
 impl ResponseSend {
@@ -68,9 +72,10 @@ impl ResponseSend {
             is_buffered: false,
             buffer: Bytes::new(),
             cached_end: 0,
+            is_prefetched: false,
         };
         let regions = frame.files_at.into_iter().zip(open_regions).map(region).collect();
-        Self { buffers: BufferChain::new(frame.parts), sent_bytes: 0, regions }
+        Self { buffers: BufferChain::new(frame.parts), sent_bytes: 0, regions, is_cold: false }
     }
 
     /// Returns the number of unsent bytes.
@@ -98,6 +103,10 @@ impl ResponseSend {
                     self.regions.pop_front();
                     continue;
                 }
+                Some(region) if let Some(range) = region.next_load() => {
+                    self.load(range).await;
+                    continue;
+                }
                 Some(region) => region.send(stream).await?,
             };
             bytes_since_yield += written;
@@ -110,6 +119,33 @@ impl ResponseSend {
             }
         }
     }
+
+    /// Waits until a range of the first region is in the page cache.
+    async fn load(&mut self, range: Range<u64>) {
+        let file = Arc::clone(&self.regions[0].file.file);
+        let (end, is_cached) = (range.end, prefetch::is_cached(&file, &range));
+        self.is_cold |= !is_cached;
+        if self.is_cold {
+            self.prefetch_next_regions();
+        }
+        if !is_cached {
+            runtime::compute(move || prefetch::read_into_page_cache(&file, range)).await;
+        }
+        self.regions[0].cached_end = end;
+    }
+
+    fn prefetch_next_regions(&mut self) {
+        let mut bytes = 0;
+        for region in self.regions.iter_mut().skip(1).take(PREFETCH_REGIONS_MAX) {
+            let Some(range) = region.next_load() else { continue };
+            bytes += range.end - range.start;
+            let start = || region.file.prefetcher.start(&region.file.file, range);
+            if bytes > PREFETCH_BYTES_MAX || !(region.is_prefetched || start()) {
+                return;
+            }
+            region.is_prefetched = true;
+        }
+    }
 }
 
 impl RegionSend {
@@ -119,7 +155,7 @@ impl RegionSend {
 
     /// Sends the next bytes and returns their number.
     async fn send(&mut self, stream: &mut ConnectionStream) -> io::Result<usize> {
-        let cached_bytes = self.load().await;
+        let cached_bytes = self.cached_end.saturating_sub(self.file.position);
         if !self.is_buffered {
             let OpenRegion { file, position, .. } = &self.file;
             let count = usize::try_from(cached_bytes).unwrap_or(usize::MAX);
@@ -141,21 +177,11 @@ impl RegionSend {
         stream.write_buf(&mut self.buffer).await
     }
 
-    /// Waits until the next bytes of the region are in the page cache, and returns their number.
-    async fn load(&mut self) -> u64 {
-        let OpenRegion { file, position, length, .. } = &self.file;
-        if self.cached_end <= *position && *length > 0 {
-            let range = *position..position + LOAD_BYTES_MAX.min(*length);
-            // Files are read and evicted in long runs, so the two ends represent the range.
-            let is_cached = |position| crate::platform::platform().is_cached(file, position);
-            if !(is_cached(range.start) && is_cached(range.end - 1)) {
-                let file = Arc::clone(file);
-                let range = range.clone();
-                runtime::compute(move || read_into_page_cache(&file, range)).await;
-            }
-            self.cached_end = range.end;
-        }
-        self.cached_end.saturating_sub(*position)
+    /// Returns the part that is loaded next, unless some of the last one is still unsent.
+    fn next_load(&self) -> Option<Range<u64>> {
+        let OpenRegion { position, length, .. } = self.file;
+        (self.cached_end <= position && length > 0)
+            .then(|| position..position + LOAD_BYTES_MAX.min(length))
     }
 
     /// Advances the region by `count` bytes. A count of 0 means that the file ended early, which is
@@ -171,19 +197,6 @@ impl RegionSend {
         self.file.position += count as u64;
         self.file.length -= count as u64;
         Ok(count)
-    }
-}
-
-/// Sends a range to `/dev/null`, which loads it without a copy. Unlike `posix_fadvise`, this waits for
-/// the disk and triggers the kernel's read-ahead. The send that follows reports any error.
-fn read_into_page_cache(file: &File, mut range: Range<u64>) {
-    let Ok(null) = File::options().write(true).open("/dev/null") else { return };
-    while !range.is_empty() {
-        let count = (range.end - range.start) as usize;
-        match crate::platform::platform().send_file(null.as_fd(), file, range.start, count) {
-            Ok(0) | Err(_) => return,
-            Ok(sent) => range.start += sent as u64,
-        }
     }
 }
 

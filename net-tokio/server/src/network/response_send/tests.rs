@@ -1,6 +1,6 @@
 //! Tests that send responses over a real socket, from files that may change after they are opened.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -139,17 +139,19 @@ fn fetch_response(run: FileRegion) -> Response {
 }
 
 #[test]
-fn region_is_read_into_memory_when_too_many_are_open() {
+fn region_is_read_into_memory_if_it_cannot_be_opened() {
+    struct WithoutDescriptors(DiskFiles);
+    impl FileSystem for WithoutDescriptors {
+        fn perform(&self, op: FileOp) -> verdict_core::io::FileResult {
+            self.0.perform(op)
+        }
+    }
     let (_dir, files) = disk(&records());
-    let held: Vec<_> = std::iter::from_fn(|| files.open(&run())).collect();
     let mut answer = fetch_response(run());
-    assert!(open(&files, &mut answer, || usize::MAX).is_ok_and(|opened| opened.is_empty()));
+    let opened = open(&WithoutDescriptors(files), &mut answer, || usize::MAX);
+    assert!(opened.is_ok_and(|opened| opened.is_empty()));
     let Response::Fetch(whole) = answer else { panic!("expected a Fetch response") };
     assert!(whole.files.is_empty() && whole.records[0][0].concat() == records());
-    drop(held);
-    let mut answer = fetch_response(run());
-    assert!(open(&files, &mut answer, || usize::MAX).is_ok_and(|opened| opened.len() == 1));
-    assert_eq!(answer.files().len(), 1);
 }
 
 #[test]
@@ -162,12 +164,13 @@ fn opening_a_region_of_a_missing_file_fails() {
 }
 
 #[test]
-fn number_of_open_regions_is_bounded() {
+fn open_region_is_not_free_until_it_is_dropped() {
     let (_dir, files) = disk(b"");
-    let opened: Vec<_> = std::iter::from_fn(|| files.open(&run())).take(100_000).collect();
-    assert!(opened.len() < 1_000, "{}", opened.len());
+    let free = files.free_regions();
+    let opened = files.open(&run());
+    assert_eq!(files.free_regions(), free - 1);
     drop(opened);
-    assert!(files.open(&run()).is_some());
+    assert_eq!(files.free_regions(), free);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::manifest::{Manifest, StorageKind, manifest_key};
 use super::source_id::SourceId;
 use super::writer::{Attempt, BackupWriter};
 use crate::backup::cluster::{ClusterCopier, identify_bucket};
-use crate::backup::directory::{copy_directory, ensure_data_directory, identify_directory};
+use crate::backup::directory::{DirectoryCopier, ensure_data_directory, identify_directory};
 use crate::cluster::BucketOp;
 
 const ATTEMPTS_MAX: u32 = 100;
@@ -107,7 +107,8 @@ pub fn create(
     }
     let (kind, (attempt, attempts)) = match source {
         Storage::Directory(files) => {
-            (StorageKind::Directory, retry(&mut writer, |writer| copy_directory(files, writer))?)
+            let mut copier = DirectoryCopier::default();
+            (StorageKind::Directory, retry(&mut writer, |writer| copier.copy(files, writer))?)
         }
         Storage::Bucket(bucket) => {
             let mut copier = ClusterCopier::new(bucket, options.entropy);

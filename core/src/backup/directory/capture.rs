@@ -79,6 +79,27 @@ fn missing_turns(file: usize, after: u64) -> CopyError {
     SourceProblem::new(files::JOURNAL[file], problem, 0).into()
 }
 
+/// Puts the tails in order, and returns their last turn. Fails if a turn before the newest one is missing.
+fn last_turn(tails: &mut [JournalTail; 2], checkpoint: &CheckpointImage) -> Result<u64, CopyError> {
+    tails.order_by_key(|tail| tail.first().map(|stamp| stamp.generation));
+    let [older, newer] = tails;
+    if let Some(first) = newer.first() {
+        // Drop the remains of a failed write.
+        older.drop_turns_after(first.previous);
+    }
+    let mut last = checkpoint.sequence;
+    for tail in &*tails {
+        if tail.first().is_some_and(|first| first.previous > last) {
+            return Err(missing_turns(1 - tail.file, last));
+        }
+        last = tail.last_turn().unwrap_or(last);
+    }
+    match tails.iter().find(|tail| tail.last_unreachable > last) {
+        Some(tail) => Err(missing_turns(tail.file, last)),
+        None => Ok(last),
+    }
+}
+
 impl Capture {
     /// Reads the checkpoint and then the journal. Keeps the frames of a file if they fit into `kept_bytes_max`.
     pub(super) fn read(
@@ -93,21 +114,16 @@ impl Capture {
         let mut scan = |file| JournalTail::scan(files, file, image, kept_bytes_max);
         let mut tails = [scan(0)?, scan(1)?];
         let file_bytes = tails.each_ref().map(|tail| tail.file_bytes);
+        if last_turn(&mut tails, image).is_err() {
+            // A busy broker overtakes the scan, which then finds later turns after a gap. Only damage leaves that
+            // gap for a second look. A file that the broker has begun to use comes first, so that the other is
+            // complete by then.
+            tails.order_by_key(|tail| tail.first().is_some());
+            tails.iter_mut().try_for_each(|tail| tail.catch_up(files, image))?;
+        }
         // The broker may have overwritten the turns that this checkpoint covers, but no others.
         let newest = checkpoints.newest(files)?;
-        tails.order_by_key(|tail| tail.first().map(|stamp| stamp.generation));
-        let [older, newer] = &mut tails;
-        if let Some(first) = newer.first() {
-            // Drop the remains of a failed write.
-            older.drop_turns_after(first.previous);
-        }
-        let mut last = image.sequence;
-        for tail in &tails {
-            if tail.first().is_some_and(|first| first.previous > last) {
-                return Err(missing_turns(1 - tail.file, last));
-            }
-            last = tail.last_turn().unwrap_or(last);
-        }
+        let last = last_turn(&mut tails, image)?;
         if last < newest.image.sequence {
             return Err(SourceProblem::new("the journal", "was reused", last.into()).into());
         }
@@ -120,9 +136,6 @@ impl Capture {
         if has_direct_writes && newest.bytes != checkpoint.bytes {
             let version = newest.image.sequence.into();
             return Err(SourceProblem::new(files::CHECKPOINTS[0], "was replaced", version).into());
-        }
-        if let Some(tail) = tails.iter().find(|tail| tail.last_unreachable > last) {
-            return Err(missing_turns(tail.file, last));
         }
         if let Some(state) = state.filter(|state| state.generation >= image.generation) {
             let is_truncated = file_bytes[state.active] < state.journal_bytes;

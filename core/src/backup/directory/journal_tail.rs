@@ -33,8 +33,9 @@ pub(super) struct JournalTail {
     turns: Vec<(u64, u64)>,
     /// The entries with their turns, without the records of topics.
     entries: Vec<(u64, JournalEntry)>,
-    /// The frames, unless they exceed the limit of the scan.
+    /// The frames, unless they exceed the size in the next field.
     bytes: Option<Vec<u8>>,
+    kept_bytes_max: u64,
     /// The last turn that is written after the consecutive valid frames.
     pub(super) last_unreachable: u64,
 }
@@ -55,29 +56,60 @@ impl JournalTail {
         checkpoint: &CheckpointImage,
         kept_bytes_max: u64,
     ) -> Result<Self, BackupError> {
-        let mut tail = Self { file, bytes: Some(Vec::new()), ..Self::default() };
+        let mut tail = Self { file, kept_bytes_max, bytes: Some(Vec::new()), ..Self::default() };
         let mut read = |position, length: u32| read_journal(files, file, position, length.into());
         let mut reader = JournalReader::new(&mut read, 0);
-        while let Some((frame, bytes)) = reader.next_frame()? {
-            let FrameStamp { generation, sequence, .. } = frame.stamp;
-            if sequence <= checkpoint.sequence || generation < checkpoint.generation {
-                tail.start = reader.position();
-                continue;
-            }
-            tail.first.get_or_insert(frame.stamp);
-            tail.turns.push((sequence, reader.position()));
-            let entries = frame.entries.into_iter().filter(|entry| {
-                !matches!(entry, JournalEntry::Append { id, .. } if *id != PartitionId::METADATA)
-            });
-            tail.entries.extend(entries.map(|entry| (sequence, entry)));
-            tail.bytes.take_if(|_| reader.position() - tail.start > kept_bytes_max);
-            if let Some(kept) = &mut tail.bytes {
-                kept.extend_from_slice(&bytes);
-            }
-        }
+        tail.add_frames(&mut reader, checkpoint)?;
         (tail.last_unreachable, tail.file_bytes) =
             reader.search_rest(|generation| generation >= checkpoint.generation)?;
         Ok(tail)
+    }
+
+    /// Adds the frames that the broker has written since the scan passed their position.
+    pub(super) fn catch_up(
+        &mut self,
+        files: &mut FileIo<'_>,
+        checkpoint: &CheckpointImage,
+    ) -> Result<(), BackupError> {
+        if self.turns.is_empty() {
+            // The broker may have begun to use this file.
+            (self.start, self.first) = (0, None);
+        }
+        let (file, range) = (self.file, self.range());
+        if let Some(kept) = &mut self.bytes {
+            kept.truncate((range.end - range.start) as usize);
+        }
+        let mut read = |position, length: u32| read_journal(files, file, position, length.into());
+        self.add_frames(&mut JournalReader::new(&mut read, range.end), checkpoint)
+    }
+
+    fn add_frames(
+        &mut self,
+        reader: &mut JournalReader<'_, BackupError>,
+        checkpoint: &CheckpointImage,
+    ) -> Result<(), BackupError> {
+        while let Some((frame, bytes)) = reader.next_frame()? {
+            let FrameStamp { generation, sequence, previous, .. } = frame.stamp;
+            let last = self.first.map(|first| first.generation).zip(self.last_turn());
+            if last.is_some_and(|last| last != (generation, previous)) {
+                break;
+            }
+            if sequence <= checkpoint.sequence || generation < checkpoint.generation {
+                self.start = reader.position();
+                continue;
+            }
+            self.first.get_or_insert(frame.stamp);
+            self.turns.push((sequence, reader.position()));
+            let entries = frame.entries.into_iter().filter(|entry| {
+                !matches!(entry, JournalEntry::Append { id, .. } if *id != PartitionId::METADATA)
+            });
+            self.entries.extend(entries.map(|entry| (sequence, entry)));
+            self.bytes.take_if(|_| reader.position() - self.start > self.kept_bytes_max);
+            if let Some(kept) = &mut self.bytes {
+                kept.extend_from_slice(&bytes);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn first(&self) -> Option<FrameStamp> {

@@ -45,15 +45,28 @@ pub(crate) fn ensure_data_directory(files: &mut FileIo<'_>) -> Result<(), Backup
     Err(BackupError::EmptySource)
 }
 
-/// Makes one attempt to copy the directory.
-pub(crate) fn copy_directory(
-    files: &mut FileIo<'_>,
-    writer: &mut BackupWriter<'_, '_>,
-) -> Result<Attempt, CopyError> {
-    if let Some(attempt) = try_copy(files, writer, writer.piece_bytes)? {
-        return Ok(attempt);
+/// The state that the attempts to copy a directory share.
+#[derive(Debug, Default)]
+pub(crate) struct DirectoryCopier {
+    /// Whether the broker has reused a journal file before it could be read a second time.
+    is_source_busy: bool,
+}
+
+impl DirectoryCopier {
+    /// Makes one attempt to copy the directory.
+    pub(crate) fn copy(
+        &mut self,
+        files: &mut FileIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<Attempt, CopyError> {
+        if !self.is_source_busy
+            && let Some(attempt) = try_copy(files, writer, writer.piece_bytes)?
+        {
+            return Ok(attempt);
+        }
+        self.is_source_busy = true;
+        Ok(try_copy(files, writer, u64::MAX)?.expect("the journal was kept in memory"))
     }
-    Ok(try_copy(files, writer, u64::MAX)?.expect("the journal was kept in memory"))
 }
 
 /// Returns `None` if the broker has reused a journal file whose frames exceeded `kept_bytes_max`.

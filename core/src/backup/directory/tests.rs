@@ -133,6 +133,33 @@ fn backup_survives_reuse_of_the_journal() {
 }
 
 #[test]
+fn broker_that_overtakes_the_scan_of_its_journal_causes_no_further_attempt() {
+    let config = StoreConfig { journal_bytes: 3 << 20, ..CONFIG };
+    // The larger amount continues in the other file.
+    for (batches, after_reads) in [(3, 1), (3, 5), (7, 1), (7, 2)] {
+        let mut world = World::new(config);
+        let id = world.create(1, "a");
+        checkpoint(&mut world);
+        fill(&mut world, id, 3, 1);
+        let (before, mut backups, mut reads) = (world.confirmed.clone(), TestBackups::default(), 0);
+        let report = backups.create(Storage::Directory(&mut |op| {
+            let result = world.disk.perform(&op);
+            if matches!(op, FileOp::Read { .. }) && files::JOURNAL.contains(&op.path()) {
+                reads += 1;
+                for _ in (0..batches).filter(|_| reads == after_reads) {
+                    world.append(id, 1, &alloc::vec![2; 500_000]);
+                    world.settle();
+                }
+            }
+            result
+        }));
+        assert_eq!(report.unwrap().attempts, 1, "{batches} batches after {after_reads} reads");
+        let found = restored_state(&mut backups, config);
+        assert!(found == before || found == world.confirmed);
+    }
+}
+
+#[test]
 fn backup_survives_a_checkpoint_that_ends_direct_writes() {
     let config = StoreConfig { direct_write_bytes_min: 200, journal_bytes: 1 << 20, ..CONFIG };
     for change_at in 0..12 {

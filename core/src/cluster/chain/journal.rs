@@ -206,6 +206,11 @@ impl BucketJournal {
         self.open.turns.is_empty() && self.uncommitted.is_empty()
     }
 
+    /// Returns whether this uncommitted object only renews the lease.
+    pub(crate) fn is_heartbeat(&self, number: u64) -> bool {
+        self.uncommitted.get(&number).is_some_and(|object| object.turns.is_empty())
+    }
+
     /// Adds a turn.
     pub(crate) fn add(&mut self, now: Timestamp, turn: PendingTurn, changes: Vec<SharedChange>) {
         if self.open.turns.is_empty() {

@@ -392,7 +392,15 @@ impl Membership {
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
         let ended =
             self.view.detectors.keys().filter(|watched| !self.view.state.is_live(**watched));
-        work.add("bucket operations in flight", self.out.in_flight.len());
+        // While a PUT takes longer than their interval, a heartbeat is always in flight.
+        let is_heartbeat = |kind: &BucketOpKind| match (kind, &self.view.journal) {
+            (&BucketOpKind::Journal(of, number), Some(journal)) => {
+                of == journal.incarnation() && journal.is_heartbeat(number)
+            }
+            _ => false,
+        };
+        let in_flight = self.out.in_flight.values().filter(|kind| !is_heartbeat(kind));
+        work.add("bucket operations in flight", in_flight.count());
         work.add("takeovers", self.takeovers.len() + usize::from(!self.takeover_queue.is_empty()));
         work.add("metadata entries being written", (!self.out.metadata.is_idle()).into());
         work.add("metadata copies being written", self.integrity.is_writing().into());

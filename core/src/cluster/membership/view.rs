@@ -106,7 +106,12 @@ impl ClusterView {
     }
 
     pub(super) fn heartbeat_ms(&self) -> u64 {
-        (self.config.short_lease_ms / 3).max(1)
+        // A broker seals its own journal once no PUT is in flight. On a slow bucket, heartbeats would overlap for ever.
+        if self.phase.is_leaving() {
+            u32::MAX.into()
+        } else {
+            (self.config.short_lease_ms / 3).max(1)
+        }
     }
 
     pub(super) fn writer(&self) -> Incarnation {

@@ -35,7 +35,11 @@ fn send(cluster: &mut TestCluster, sizes: &[(&str, usize)]) -> Bytes {
 }
 
 fn broker() -> TestCluster {
-    let mut cluster = TestCluster::with(&[1], |config| config.verdict_cache_bytes = 0);
+    let mut cluster = TestCluster::with(&[1], |config| {
+        config.verdict_cache_bytes = 0;
+        // With this size, a tail of 5 kB stays in memory for several checkpoints.
+        config.verdict_journal_bytes = 4 << 20;
+    });
     cluster.create(2, &[]);
     cluster
 }
@@ -46,7 +50,9 @@ fn batch_of_a_quiet_partition_releases_its_request_at_the_next_checkpoint() {
     let frame = send(&mut cluster, &[("t-0", 5_000), ("t-1", 600_000)]);
     cluster.pass_ms(100);
     assert!(!frame.is_unique(), "large batches are not copied on arrival");
-    cluster.produce_record("t-1", 0, 600_000);
+    for _ in 0..4 {
+        cluster.produce_record("t-1", 0, 950_000);
+    }
     cluster.pass_ms(1_000);
     assert!(frame.is_unique());
 }

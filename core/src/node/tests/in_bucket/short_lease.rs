@@ -165,3 +165,13 @@ fn lease_that_lapses_within_a_step_costs_a_fetch_its_records_but_not_its_connect
     assert!(response.files().is_empty());
     assert_eq!(fetched(response)[0].records, []);
 }
+
+#[test]
+fn broker_leaves_although_its_heartbeats_overlap() {
+    let mut cluster = two_brokers();
+    cluster.put_latency_ms = SHORT_MS / 2;
+    cluster.pass_ms(LONG_MS);
+    cluster.broker(1).input(Input::Stop);
+    cluster.pass_ms(3 * LONG_MS);
+    assert!(cluster.broker(1).stopped);
+}

@@ -15,7 +15,7 @@ use super::manifest::{Manifest, StorageKind, manifest_key};
 use super::source_id::SourceId;
 use super::writer::{Attempt, BackupWriter};
 use crate::backup::cluster::{ClusterCopier, identify_bucket};
-use crate::backup::directory::{DirectoryCopier, ensure_data_directory, identify_directory};
+use crate::backup::directory::{copy_directory, ensure_data_directory, identify_directory};
 use crate::cluster::BucketOp;
 
 const ATTEMPTS_MAX: u32 = 100;
@@ -106,13 +106,13 @@ pub fn create(
         writer.resume(&existing)?;
     }
     let (kind, (attempt, attempts)) = match source {
-        Storage::Directory(files) => {
-            let mut copier = DirectoryCopier::default();
-            (StorageKind::Directory, retry(&mut writer, |writer| copier.copy(files, writer))?)
-        }
+        Storage::Directory(files) => (
+            StorageKind::Directory,
+            retry(&mut writer, |writer, is_retry| copy_directory(files, writer, is_retry))?,
+        ),
         Storage::Bucket(bucket) => {
             let mut copier = ClusterCopier::new(bucket, options.entropy);
-            (StorageKind::Bucket, retry(&mut writer, |writer| copier.copy(writer))?)
+            (StorageKind::Bucket, retry(&mut writer, |writer, _| copier.copy(writer))?)
         }
     };
     warnings.extend(attempt.warnings);
@@ -137,9 +137,9 @@ fn identify_source(
     writer: &mut BackupWriter<'_, '_>,
 ) -> Result<SourceId, BackupError> {
     let mut id = SourceId::default();
-    retry(writer, |_| {
+    retry(writer, |_, is_retry| {
         id = match source {
-            Storage::Directory(files) => identify_directory(files)?,
+            Storage::Directory(files) => identify_directory(files, is_retry)?,
             Storage::Bucket(bucket) => identify_bucket(bucket)?,
         };
         Ok(Attempt::default())
@@ -177,17 +177,17 @@ fn search_target(
     Ok(search)
 }
 
-/// Returns the first attempt without problems, and the number of attempts.
+/// Returns the first attempt without problems, and the number of attempts. `copy` learns whether an earlier one has failed.
 fn retry(
     writer: &mut BackupWriter<'_, '_>,
-    mut copy: impl FnMut(&mut BackupWriter<'_, '_>) -> Result<Attempt, CopyError>,
+    mut copy: impl FnMut(&mut BackupWriter<'_, '_>, bool) -> Result<Attempt, CopyError>,
 ) -> Result<(Attempt, u32), BackupError> {
     let mut attempts = 0;
     let mut repeats = 0;
     let mut recurring: Vec<SourceProblem> = Vec::new();
     loop {
         attempts += 1;
-        let problems = match copy(writer) {
+        let problems = match copy(writer, attempts > 1) {
             Ok(attempt) if attempt.problems.is_empty() => return Ok((attempt, attempts)),
             Ok(attempt) => attempt.problems,
             Err(CopyError::Retry(problem)) => Vec::from([problem]),

@@ -23,7 +23,7 @@ pub(super) fn identify_backup(
 ) -> Result<SourceId, BackupError> {
     let mut reader = BackupReader { backups, manifest, error: None };
     let result = match manifest.kind {
-        StorageKind::Directory => identify_directory(&mut |op| reader.perform_file_op(&op)),
+        StorageKind::Directory => identify_directory(&mut |op| reader.perform_file_op(&op), false),
         StorageKind::Bucket => identify_bucket(&mut |ops| {
             Ok(ops.iter().map(|op| reader.perform_bucket_op(op)).collect())
         }),

@@ -94,7 +94,7 @@ pub fn logs<E>(read: &mut ReadFile<'_, E>) -> Result<Result<Vec<ExportedLog>, Ex
     for name in files::JOURNAL {
         let mut read = |position, length| read(name, position, length);
         let mut journal = JournalReader::new(&mut read, 0);
-        while let Some((frame, _)) = journal.next_frame()? {
+        while let Some(frame) = journal.next_frame()? {
             // A failed write can leave valid frames. Recovery ignores them after a clean shutdown.
             let is_before_stop =
                 clean_stop.is_some_and(|state| frame.stamp.generation <= state.generation);

@@ -8,9 +8,11 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use verdict_collections::{ChunkSet, IndirectSort};
 
-use super::journal_tail::JournalTail;
+use super::journal_tail::{JournalTail, Journals};
 use crate::backup::error::{CopyError, SourceProblem};
 use crate::backup::io::{FileIo, read_file, read_whole_file};
+use crate::backup::manifest::FileEntry;
+use crate::backup::writer::BackupWriter;
 use crate::types::TopicPartition;
 use verdict_store::files;
 use verdict_store::files::checkpoint::CheckpointImage;
@@ -70,6 +72,7 @@ pub(super) struct Capture {
     pub(super) checkpoint: Rc<CheckpointFile>,
     /// The frames of those turns, with the older journal file first.
     pub(super) tails: [JournalTail; 2],
+    pub(super) journals: Journals,
 }
 
 fn missing_turns(file: usize, after: u64) -> CopyError {
@@ -101,28 +104,23 @@ fn last_turn(tails: &mut [JournalTail; 2], checkpoint: &CheckpointImage) -> Resu
 }
 
 impl Capture {
-    /// Reads the checkpoint and then the journal. Keeps the frames of a file if they fit into `kept_bytes_max`.
+    /// Reads the checkpoint and then the journal.
     pub(super) fn read(
         files: &mut FileIo<'_>,
         checkpoints: &mut CheckpointReader,
-        kept_bytes_max: u64,
+        is_source_busy: bool,
     ) -> Result<Self, CopyError> {
         let checkpoint = checkpoints.newest(files)?;
         let state = read_file(files, &files::JOURNAL_STATE.into(), 0, JournalState::BYTES.into())?;
         let state = state.and_then(|bytes| JournalState::decode(&bytes));
         let image = &checkpoint.image;
-        let mut scan = |file| JournalTail::scan(files, file, image, kept_bytes_max);
+        let journals = if is_source_busy { Journals::load(files)? } else { Journals::OnDisk };
+        // The broker may have overwritten the turns that the newest checkpoint covers, but no others.
+        let newest_after_load = is_source_busy.then(|| checkpoints.newest(files)).transpose()?;
+        let mut scan = |file| JournalTail::scan(files, &journals, file, image);
         let mut tails = [scan(0)?, scan(1)?];
         let file_bytes = tails.each_ref().map(|tail| tail.file_bytes);
-        if last_turn(&mut tails, image).is_err() {
-            // A busy broker overtakes the scan, which then finds later turns after a gap. Only damage leaves that
-            // gap for a second look. A file that the broker has begun to use comes first, so that the other is
-            // complete by then.
-            tails.order_by_key(|tail| tail.first().is_some());
-            tails.iter_mut().try_for_each(|tail| tail.catch_up(files, image))?;
-        }
-        // The broker may have overwritten the turns that this checkpoint covers, but no others.
-        let newest = checkpoints.newest(files)?;
+        let newest = newest_after_load.map_or_else(|| checkpoints.newest(files), Ok)?;
         let last = last_turn(&mut tails, image)?;
         if last < newest.image.sequence {
             return Err(SourceProblem::new("the journal", "was reused", last.into()).into());
@@ -143,7 +141,15 @@ impl Capture {
                 return Err(missing_turns(state.active ^ usize::from(state.previous > last), last));
             }
         }
-        Ok(Self { checkpoint, tails })
+        Ok(Self { checkpoint, tails, journals })
+    }
+
+    pub(super) fn copy_journals(
+        &self,
+        files: &mut FileIo<'_>,
+        writer: &mut BackupWriter<'_, '_>,
+    ) -> Result<Vec<FileEntry>, CopyError> {
+        self.tails.iter().map(|tail| tail.copy(files, &self.journals, writer)).collect()
     }
 
     /// Returns the entries of the turns in order, without the records of topics.

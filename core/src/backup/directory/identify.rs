@@ -18,13 +18,16 @@ use verdict_store::journal::frame::JournalEntry;
 const FIRST_READ_BYTES: u64 = 1 << 20;
 
 /// Identifies a directory that a broker may be using.
-pub(crate) fn identify_directory(files: &mut FileIo<'_>) -> Result<SourceId, CopyError> {
+pub(crate) fn identify_directory(
+    files: &mut FileIo<'_>,
+    is_source_busy: bool,
+) -> Result<SourceId, CopyError> {
     let mut id = SourceId::default();
     read_segments(files, &mut id)?;
     if id.is_complete() {
         return Ok(id);
     }
-    let capture = Capture::read(files, &mut CheckpointReader::default(), 0)?;
+    let capture = Capture::read(files, &mut CheckpointReader::default(), is_source_busy)?;
     // A checkpoint may have moved the records out of the journal since the first read.
     read_segments(files, &mut id)?;
     for entry in capture.entries() {

@@ -23,7 +23,6 @@ use verdict_collections::ChunkSet;
 
 use self::capture::{Capture, CheckpointReader};
 pub(crate) use self::identify::identify_directory;
-use self::journal_tail::LARGE_CHUNK_BYTES;
 use self::plan::{LogPlan, SmallFile, plan_logs};
 use self::segment::copy_segment;
 use crate::backup::error::{BackupError, CopyError, SourceProblem};
@@ -35,6 +34,8 @@ use verdict_store::files;
 
 /// The chunk size of indexes and snapshots. Only the last chunk of an index changes as it grows.
 const SMALL_CHUNK_BYTES: usize = 64 << 10;
+/// The chunk size of the checkpoint.
+const LARGE_CHUNK_BYTES: usize = 1 << 20;
 
 /// Fails unless a broker has used the directory.
 pub(crate) fn ensure_data_directory(files: &mut FileIo<'_>) -> Result<(), BackupError> {
@@ -45,39 +46,15 @@ pub(crate) fn ensure_data_directory(files: &mut FileIo<'_>) -> Result<(), Backup
     Err(BackupError::EmptySource)
 }
 
-/// The state that the attempts to copy a directory share.
-#[derive(Debug, Default)]
-pub(crate) struct DirectoryCopier {
-    /// Whether the broker has reused a journal file before it could be read a second time.
-    is_source_busy: bool,
-}
-
-impl DirectoryCopier {
-    /// Makes one attempt to copy the directory.
-    pub(crate) fn copy(
-        &mut self,
-        files: &mut FileIo<'_>,
-        writer: &mut BackupWriter<'_, '_>,
-    ) -> Result<Attempt, CopyError> {
-        if !self.is_source_busy
-            && let Some(attempt) = try_copy(files, writer, writer.piece_bytes)?
-        {
-            return Ok(attempt);
-        }
-        self.is_source_busy = true;
-        Ok(try_copy(files, writer, u64::MAX)?.expect("the journal was kept in memory"))
-    }
-}
-
-/// Returns `None` if the broker has reused a journal file whose frames exceeded `kept_bytes_max`.
-fn try_copy(
+/// Makes one attempt to copy the directory. A broker that has changed it during an earlier attempt counts as busy.
+pub(crate) fn copy_directory(
     files: &mut FileIo<'_>,
     writer: &mut BackupWriter<'_, '_>,
-    kept_bytes_max: u64,
-) -> Result<Option<Attempt>, CopyError> {
+    is_source_busy: bool,
+) -> Result<Attempt, CopyError> {
     let names = list_root(files)?;
     let mut checkpoints = CheckpointReader::default();
-    let mut capture = Capture::read(files, &mut checkpoints, kept_bytes_max)?;
+    let capture = Capture::read(files, &mut checkpoints, is_source_busy)?;
     let logs = plan_logs(&capture)?;
     let journal_bytes =
         capture.tails.iter().map(|it| it.range().end - it.range().start).sum::<u64>();
@@ -89,16 +66,19 @@ fn try_copy(
         let copied = attempt.tolerate(copy_small_file(files, writer, snapshot))?;
         attempt.files.extend(copied);
     }
-    for tail in &mut capture.tails {
-        let Some(copied) = tail.copy(files, writer)? else { return Ok(None) };
-        attempt.files.push(copied);
+    // The broker could reuse a journal file while the logs are copied.
+    if !is_source_busy {
+        attempt.files.extend(capture.copy_journals(files, writer)?);
     }
     for log in &logs {
         let copied = attempt.tolerate(copy_log(files, writer, &mut checkpoints, log))?;
         attempt.files.extend(copied.into_iter().flatten());
     }
     if !attempt.problems.is_empty() {
-        return Ok(Some(attempt));
+        return Ok(attempt);
+    }
+    if is_source_busy {
+        attempt.files.extend(capture.copy_journals(files, writer)?);
     }
     for name in files::CHECKPOINTS {
         attempt.files.push(writer.add_file(name, &capture.checkpoint.bytes, LARGE_CHUNK_BYTES)?);
@@ -111,7 +91,7 @@ fn try_copy(
     attempt
         .warnings
         .extend(unknown.map(|name| format!("{name} is not a log of this broker and was skipped")));
-    Ok(Some(attempt))
+    Ok(attempt)
 }
 
 fn copy_log(

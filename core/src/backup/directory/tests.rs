@@ -133,30 +133,26 @@ fn backup_survives_reuse_of_the_journal() {
 }
 
 #[test]
-fn broker_that_overtakes_the_scan_of_its_journal_causes_no_further_attempt() {
+fn backup_completes_although_the_broker_overtakes_every_scan_in_pieces() {
     let config = StoreConfig { journal_bytes: 3 << 20, ..CONFIG };
-    // The larger amount continues in the other file.
-    for (batches, after_reads) in [(3, 1), (3, 5), (7, 1), (7, 2)] {
-        let mut world = World::new(config);
-        let id = world.create(1, "a");
-        checkpoint(&mut world);
-        fill(&mut world, id, 3, 1);
-        let (before, mut backups, mut reads) = (world.confirmed.clone(), TestBackups::default(), 0);
-        let report = backups.create(Storage::Directory(&mut |op| {
-            let result = world.disk.perform(&op);
-            if matches!(op, FileOp::Read { .. }) && files::JOURNAL.contains(&op.path()) {
-                reads += 1;
-                for _ in (0..batches).filter(|_| reads == after_reads) {
-                    world.append(id, 1, &alloc::vec![2; 500_000]);
-                    world.settle();
-                }
+    let mut world = World::new(config);
+    let id = world.create(1, "a");
+    checkpoint(&mut world);
+    let mut backups = TestBackups::default();
+    let report = backups.create(Storage::Directory(&mut |op| {
+        let result = world.disk.perform(&op);
+        if matches!(op, FileOp::Read { position: 0, length: 0x10_0000, .. })
+            && files::JOURNAL.contains(&op.path())
+        {
+            for _ in 0..3 {
+                world.append(id, 1, &alloc::vec![2; 500_000]);
+                world.settle();
             }
-            result
-        }));
-        assert_eq!(report.unwrap().attempts, 1, "{batches} batches after {after_reads} reads");
-        let found = restored_state(&mut backups, config);
-        assert!(found == before || found == world.confirmed);
-    }
+        }
+        result
+    }));
+    assert_eq!(report.unwrap().attempts, 2);
+    assert!(restored_state(&mut backups, config) == world.confirmed);
 }
 
 #[test]

@@ -47,21 +47,16 @@ impl<'a, E> JournalReader<'a, E> {
         Ok(true)
     }
 
-    /// Returns the next of the consecutive valid frames, and its bytes.
+    /// Returns the next of the consecutive valid frames.
     ///
     /// # Errors
     /// Returns the error of a read.
-    pub fn next_frame(&mut self) -> Result<Option<(JournalFrame, Bytes)>, E> {
+    pub fn next_frame(&mut self) -> Result<Option<JournalFrame>, E> {
         loop {
-            let before = self.scanner.rest().clone();
             match self.scanner.next_frame() {
-                FrameScanResult::JournalFrame(frame) => {
-                    let bytes = before.slice(..before.len() - self.scanner.rest().len());
-                    return Ok(Some((frame, bytes)));
-                }
+                FrameScanResult::JournalFrame(frame) => return Ok(Some(frame)),
                 FrameScanResult::End => return Ok(None),
-                // Only a buffer that is not shared grows in place.
-                FrameScanResult::More => drop(before),
+                FrameScanResult::More => {}
             }
             if !self.read_piece()? {
                 return Ok(None);
@@ -124,7 +119,7 @@ mod tests {
         out.concat()
     }
 
-    fn read_all(file: &Bytes, piece_bytes: u32) -> (Vec<(JournalFrame, Bytes)>, (u64, u64)) {
+    fn read_all(file: &Bytes, piece_bytes: u32) -> (Vec<JournalFrame>, (u64, u64)) {
         let mut read = |position: u64, length: u32| {
             let rest = file.slice(position as usize..);
             Ok::<_, Infallible>(rest.slice(..rest.len().min(length as usize)))

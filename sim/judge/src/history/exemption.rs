@@ -253,6 +253,10 @@ exemptions! {
                 after it has sent that request to another broker.",
         reason: "A listed replica passes on the response of the leader."
     }
+    HeldFetch = "held-fetch" {
+        scope: "In a history that release 0.4.0 saved, a healthy broker closes the connection of a Fetch.",
+        reason: "That release dropped a response that referred to a file and had to wait for the lease."
+    }
     LeftCluster = "left-cluster" {
         scope: "A stopping broker that has left its cluster need not report that it cannot reach the \
                 bucket or another broker.",

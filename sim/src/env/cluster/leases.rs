@@ -64,8 +64,10 @@ struct LedRequest {
 /// The true leases of the brokers, and the requests that depend on them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaseTracker {
-    /// Per host: the short lease of its process.
-    short_leases_us: ChunkMap<Host, u64>,
+    /// The short lease of each process. A PUT can arrive after the start of a successor that has another.
+    short_leases_us: ChunkMap<BrokerIncarnation, u64>,
+    /// Per host: the time without a journal object after which another broker may seal its journal.
+    timeouts_us: ChunkMap<Host, u64>,
     /// Per journal object: the leases that it has renewed.
     renewals: ChunkMap<String, Renewal>,
     /// Per broker: the last time at which it learned that another has refused a connection.
@@ -96,7 +98,7 @@ impl LeaseTracker {
         let host = self.host_of(sender);
         if owner == host.broker as i32 + 1 && !MetadataObserver::is_seal(&batch::join(data)) {
             let long_us = observer.lease_ms(owner).unwrap_or(0) * 1_000;
-            let short_us = self.short_leases_us.get(&host).map_or(long_us, |us| long_us.min(*us));
+            let short_us = self.short_leases_us.get(&sender).map_or(long_us, |us| long_us.min(*us));
             let renewal = Renewal { writer: host, sent_us, short_us, long_us };
             self.renewals.entry(key.to_owned()).or_insert(renewal);
             let renewed_us = self.renewed_us.entry(host).or_default();
@@ -137,7 +139,8 @@ impl SimCluster {
 
     /// Records the short lease with which a broker starts.
     pub(crate) fn set_lease(&mut self, process: BrokerIncarnation, lease_ms: u64) {
-        self.leases.short_leases_us.insert(self.leases.host_of(process), lease_ms * 1_000);
+        self.leases.short_leases_us.insert(process, lease_ms * 1_000);
+        self.leases.timeouts_us.insert(self.leases.host_of(process), lease_ms * 1_100);
     }
 
     /// Records that a broker has sent a DescribeProducers request to another broker.
@@ -213,7 +216,7 @@ impl SimCluster {
             ));
         }
         let renewed_us = self.leases.renewed_us.get(&host).copied().unwrap_or(0);
-        let timeout_us = self.leases.short_leases_us.get(&host).map_or(0, |us| us + us / 10);
+        let timeout_us = self.leases.timeouts_us.get(&host).copied().unwrap_or(0);
         (arrived_us >= renewed_us + timeout_us).then(|| {
             format!(
                 "it arrived at {arrived_us} us, the broker sent its newest journal object at \

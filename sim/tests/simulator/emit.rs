@@ -27,16 +27,19 @@ fn run_with_fault(label: Label, mark: Mark) -> RecordedRun {
         }
         recorded
     };
-    let mut runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
+    let runs = candidates.filter(|(_, run)| hits(run)).map(only_label);
     let has_only_label = |recorded: &RecordedRun| {
         let own = recorded.choices.streams().filter(|(stream, _)| stream.0 == label);
         let fired = own.flat_map(|(_, choices)| choices).filter(|it| it.picked > 0).count();
         fired > 0 && fired == recorded.choices.faults()
     };
-    let found = runs
-        .find(|recorded| has_only_label(recorded) && hits(&recorded.run(Trace::quiet())))
-        .expect("one of 200 small worlds should hit the mark");
-    shrink_to_marks(&found, &[mark], Duration::MAX).expect("the run hits the mark").run
+    // Shrinking removes a fault that the mark does not need, as when the last restart of a world hits it.
+    runs.filter(|recorded| has_only_label(recorded) && hits(&recorded.run(Trace::quiet())))
+        .map(|found| {
+            shrink_to_marks(&found, &[mark], Duration::MAX).expect("the run hits the mark").run
+        })
+        .find(has_only_label)
+        .expect("one of 200 small worlds should need the fault to hit the mark")
 }
 
 fn convert(recorded: &RecordedRun, mark: Mark) -> String {

@@ -4,6 +4,7 @@ Needs Linux, PgBouncer and openssl.
 """
 
 import argparse
+import contextlib
 import re
 import select
 import shutil
@@ -344,12 +345,15 @@ class Tests:
             own = self.certificate(primary, "own")
             files = f"client_tls_cert_file = {own}\nclient_tls_key_file = {own.with_suffix('.key')}\n"
             standby.signal(signal.SIGSTOP)
-            with pooler(primary, "session", f"client_tls_sslmode = {mode}\n{files}") as front:
+            settings = f"client_tls_sslmode = {mode}\n{files}"
+            # The broker is killed last. PgBouncer 1.18 exits if a client dies during a cancel request
+            # (https://github.com/pgbouncer/pgbouncer/issues/801).
+            with contextlib.ExitStack() as brokers, pooler(primary, "session", settings) as front:
                 log = primary.data.with_name(f"pooler-{front.port}.log")
-                with self.broker(url(front, sslmode=mode)):
-                    wait_until("requests are cancelled", lambda: len(cancel_results(log)) >= 4)
-                    assert "client unexpected eof" not in cancel_results(log), log.read_text()
-                    standby.signal(signal.SIGCONT)
+                brokers.enter_context(self.broker(url(front, sslmode=mode)))
+                wait_until("requests are cancelled", lambda: len(cancel_results(log)) >= 4)
+                assert "client unexpected eof" not in cancel_results(log), log.read_text()
+            standby.signal(signal.SIGCONT)
 
     def test_restrictions_of_managed_services_are_accepted(self) -> None:
         with pair(is_synchronous=False) as (primary, _):

@@ -44,6 +44,8 @@ enum InspectionOp {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SegmentInspection {
     walk: SegmentWalk,
+    /// The position of the span's first offset.
+    start: u64,
     /// The damage that the earlier walks have found.
     walks: RepeatedRead<(Vec<DamagedRange>, Vec<ChangedEpoch>)>,
     epochs: EpochCheck,
@@ -70,6 +72,7 @@ impl SegmentInspection {
     pub(crate) fn new(span: SegmentSpan, other: OtherCopy, chunk_bytes: u32) -> Self {
         Self {
             walk: SegmentWalk::new(span),
+            start: 0,
             walks: RepeatedRead::default(),
             epochs: EpochCheck::default(),
             changed_epochs: Vec::new(),
@@ -90,6 +93,11 @@ impl SegmentInspection {
 
     pub(crate) const fn span(&self) -> &SegmentSpan {
         &self.walk.span
+    }
+
+    /// Skips the bytes before `start`, where the span's first offset must be stored.
+    pub(crate) fn starting_at(self, start: u64) -> Self {
+        Self { walk: SegmentWalk::from_position(self.span().clone(), start), start, ..self }
     }
 
     /// Adds batches that are known to belong to the log, such as those of the journal's tail.
@@ -131,7 +139,7 @@ impl SegmentInspection {
     fn walk_again(&mut self) -> Option<FileOp> {
         self.damaged.clear();
         self.epochs = self.epochs.restarted();
-        self.walk = SegmentWalk::new(self.span().clone());
+        self.walk = SegmentWalk::from_position(self.span().clone(), self.start);
         self.next_op()
     }
 

@@ -14,7 +14,7 @@ use verdict_collections::{ChunkSet, IndirectSort};
 
 use super::direct_writes;
 use super::direct_writes::LogSuffix;
-use super::log_damage::LogFindings;
+use super::log_damage::{InspectionScope, LogFindings};
 use super::plan::{LogOrigin, LogRecoveryPlan};
 use super::recovered::{BatchSummary, RecoveredLog};
 use super::resumable_step::{StepInterrupt, StepResults};
@@ -60,11 +60,10 @@ pub(super) enum LogRecoveryStep {
     Open,
     /// Checking the size and the indexes of a segment against the checkpoint.
     Segment(usize),
-    /// Inspecting a segment, before the scan or because the scan found an invalid batch.
     Inspect {
         inspection: Box<SegmentInspection>,
         segment: usize,
-        is_scanning: bool,
+        scope: InspectionScope,
     },
     /// Rewriting the journal's batches that precede the referenced batches to their segment.
     RewriteSuffix,
@@ -182,7 +181,6 @@ impl LogRecovery {
         &mut self,
         steps: &mut StepResults,
         config: &StoreConfig,
-        is_repair: bool,
     ) -> Result<Option<LogRecoveryResult>, StepInterrupt> {
         match self.step {
             LogRecoveryStep::Open if self.is_wiped => {
@@ -191,7 +189,7 @@ impl LogRecovery {
                 self.step = LogRecoveryStep::End;
             }
             LogRecoveryStep::Open => self.open(steps)?,
-            LogRecoveryStep::Segment(at) => self.load_segment(steps, at, config, is_repair)?,
+            LogRecoveryStep::Segment(at) => self.load_segment(steps, at, config)?,
             LogRecoveryStep::Inspect { .. } => self.inspect(steps)?,
             LogRecoveryStep::RewriteSuffix => self.rewrite_suffix(steps)?,
             LogRecoveryStep::Snapshot => self.load_snapshot(steps, config.index_interval_bytes)?,
@@ -326,7 +324,6 @@ impl LogRecovery {
         steps: &mut StepResults,
         at: usize,
         config: &StoreConfig,
-        is_repair: bool,
     ) -> Result<(), StepInterrupt> {
         let Some(image) = self.plan.image.segments.get(at).copied() else {
             self.step = LogRecoveryStep::RewriteSuffix;
@@ -343,12 +340,12 @@ impl LogRecovery {
         if !loaded.txn_good {
             self.report_rebuilt(&LogFileKind::TxnIndex.path(&self.dir, image.base));
         }
-        // The metadata log is small and irreplaceable, so it is compared with its copy. A repair must use
-        // the copies in the journal now, because recovery ends by reusing its files.
-        let has_copy =
-            self.plan.id == PartitionId::METADATA || (is_repair && self.is_in_journal(at));
-        if loaded.length < image.size || (has_copy && image.size > 0) {
-            self.begin_inspection(at, false, config);
+        // The metadata log is small and irreplaceable, so it is compared with its copy.
+        let has_copy = self.plan.id == PartitionId::METADATA && image.size > 0;
+        if loaded.length < image.size || has_copy {
+            self.begin_inspection(at, InspectionScope::Checkpointed, config);
+        } else if let Some(scope) = self.part_in_journal(at) {
+            self.begin_inspection(at, scope, config);
         } else {
             self.segment_loaded(at);
         }
@@ -546,7 +543,7 @@ impl LogRecovery {
     /// Handles an invalid batch by truncating the log or marking it corrupt.
     fn bad_batch(&mut self, at: usize, position: u64, config: &StoreConfig) {
         if self.plan.origin == LogOrigin::Checkpoint && self.findings.inspected.insert(at) {
-            return self.begin_inspection(at, true, config);
+            return self.begin_inspection(at, InspectionScope::Scanned, config);
         }
         self.step = if self.plan.origin == LogOrigin::Files && self.may_truncate(at, position) {
             LogRecoveryStep::Truncate { segment: at, position }

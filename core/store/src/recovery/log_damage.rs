@@ -34,20 +34,40 @@ pub(super) struct LogFindings {
     pub(super) is_not_imported: bool,
 }
 
+/// The part of a segment that recovery inspects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum InspectionScope {
+    /// All that the checkpoint includes.
+    Checkpointed,
+    /// The checkpointed batches from this one on. The journal's tail has their copies until recovery
+    /// reuses its files.
+    InJournal { offset: Offset, position: u64 },
+    /// The whole segment, because the scan has found an invalid batch in it.
+    Scanned,
+}
+
 impl LogRecovery {
-    pub(super) fn begin_inspection(&mut self, at: usize, is_scanning: bool, config: &StoreConfig) {
+    pub(super) fn begin_inspection(
+        &mut self,
+        at: usize,
+        scope: InspectionScope,
+        config: &StoreConfig,
+    ) {
         let image = &self.plan.image;
         let segment = image.segments[at];
         let end = image.segments.get(at + 1).map_or(image.log_end, |next| next.base);
         // The batches after the checkpoint's end are only rewritten before the scan.
-        let (size, end) = if is_scanning {
+        let (size, end) = if scope == InspectionScope::Scanned {
             (self.sizes[at], end)
         } else {
             (segment.size, end.min(self.log.durable.end))
         };
+        let (start, position) = match scope {
+            InspectionScope::InJournal { offset, position } => (offset, position),
+            InspectionScope::Checkpointed | InspectionScope::Scanned => (segment.base, 0),
+        };
         let path = LogFileKind::Log.path(&self.dir, segment.base);
-        let span =
-            SegmentSpan { path, size, offsets: segment.base..end, holes_end: image.cleaned_to };
+        let span = SegmentSpan { path, size, offsets: start..end, holes_end: image.cleaned_to };
         let other = self.log.other_copy();
         // A checkpoint can include batches of later turns. Without syncs, only recovery knows that those
         // turns have succeeded.
@@ -59,24 +79,45 @@ impl LogRecovery {
         let copies =
             tail.filter(|it| uncompacted.contains(&it.header.base_offset) && !it.is_damaged());
         let inspection = SegmentInspection::new(span, other, config.scan_chunk_bytes);
-        let inspection = Box::new(inspection.with_copies(copies.cloned()));
-        self.step = LogRecoveryStep::Inspect { inspection, segment: at, is_scanning };
+        let inspection = Box::new(inspection.starting_at(position).with_copies(copies.cloned()));
+        self.step = LogRecoveryStep::Inspect { inspection, segment: at, scope };
     }
 
-    /// Returns whether the journal's tail has batches that the checkpoint includes in this segment.
-    pub(super) fn is_in_journal(&self, at: usize) -> bool {
-        let segments = &self.plan.image.segments;
-        let next = segments.get(at + 1).map_or(Offset::MAX, |next| next.base);
-        let offsets = segments[at].base..next.min(self.log.durable.end);
-        self.plan.entries.iter().any(|entry| {
-            matches!(entry, JournalEntry::Append { block, .. } if offsets.contains(&block.header.base_offset))
-        })
+    /// Returns the end of a segment that both the checkpoint and the journal's tail include. They
+    /// overlap because a checkpoint visits the logs while turns go on.
+    pub(super) fn part_in_journal(&self, at: usize) -> Option<InspectionScope> {
+        let image = &self.plan.image;
+        let segment = image.segments[at];
+        let next = image.segments.get(at + 1).map_or(Offset::MAX, |next| next.base);
+        let mut offset = next.min(self.log.durable.end);
+        // Compaction has changed the sizes of the batches below this offset.
+        let lowest = segment.base.max(image.cleaned_to);
+        if offset <= lowest.max(self.journal_begins()?) {
+            return None;
+        }
+        let mut position = segment.size;
+        let mut scope = None;
+        for entry in self.plan.entries.iter().rev() {
+            let (offsets, size) = match entry {
+                JournalEntry::Append { block, .. } => {
+                    (block.header.base_offset..block.end(), block.size())
+                }
+                JournalEntry::Refer { at, .. } => (at.base_offset..at.end, at.size),
+                _ => continue,
+            };
+            if offsets.end == offset && offsets.start >= lowest {
+                (offset, position) = (offsets.start, position.checked_sub(size)?);
+                if matches!(entry, JournalEntry::Append { .. }) {
+                    scope = Some(InspectionScope::InJournal { offset, position });
+                }
+            }
+        }
+        scope
     }
 
     /// Performs the next operation of the inspection, or acts on its result.
     pub(super) fn inspect(&mut self, steps: &mut StepResults) -> Result<(), StepInterrupt> {
-        let LogRecoveryStep::Inspect { inspection, segment: at, is_scanning } = &mut self.step
-        else {
+        let LogRecoveryStep::Inspect { inspection, segment: at, scope } = &mut self.step else {
             impossible("recovery is at another step");
             return Ok(());
         };
@@ -85,9 +126,11 @@ impl LogRecovery {
             return inspection.on_result(result).map_err(|error| StepInterrupt::Failed(op, error));
         }
         let at = *at;
-        let is_scanning = *is_scanning;
+        let is_scanning = *scope == InspectionScope::Scanned;
+        // Damage without a copy is left to the reads, as in the parts that recovery does not verify.
+        let must_be_whole = !matches!(scope, InspectionScope::InJournal { .. });
         self.findings.reports.extend(inspection.reports(&self.plan.topic, Impact::Unreadable));
-        let Some(first) = inspection.damaged.first() else {
+        let Some(first) = inspection.damaged.first().filter(|_| must_be_whole) else {
             if is_scanning {
                 self.begin_scan();
             } else {

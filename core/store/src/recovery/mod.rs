@@ -209,8 +209,7 @@ impl Store {
                 return Err(StepInterrupt::AwaitOwnership);
             }
             RecoveryStep::Log(log) => {
-                let end =
-                    log.step(&mut recovery.results, &self.config, self.logs.damage.accepts_loss)?;
+                let end = log.step(&mut recovery.results, &self.config)?;
                 if let Some(end) = end {
                     self.log_recovered(end)?;
                     recovery.next_log();

@@ -260,13 +260,12 @@ fn turn_during_checkpoint(begin: impl FnOnce(&mut World)) -> World {
 }
 
 #[test]
-fn repair_restores_a_batch_that_is_both_in_the_checkpoint_and_after_it() {
+fn recovery_restores_a_batch_that_is_both_in_the_checkpoint_and_after_it() {
     let mut world = turn_during_checkpoint(|world| world.advance_time(2000));
     let segment = "u-0/00000000000000000000.log";
     let intact = world.disk.file(segment).unwrap().to_vec();
     world.disk.corrupt(segment, |bytes| bytes.fill(0));
     world.restart();
-    world.store.logs.damage.accepts_loss = true;
     world.settle();
     assert_eq!(world.disk.file(segment).unwrap().to_vec(), intact);
 }

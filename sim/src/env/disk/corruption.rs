@@ -3,8 +3,6 @@
 
 use verdict_core::batch::BatchHeader;
 use verdict_core::io::FilePath;
-use verdict_core::store::import::{CHECKPOINT_FILES, partition_of};
-use verdict_store::files::checkpoint::CheckpointImage;
 
 use super::{SimDisk, unknown_dir};
 use crate::faults::choices::{ChoiceSource, Choices, Label};
@@ -61,9 +59,7 @@ impl SimDisk {
         }
         corrupt.truncate(batch.end);
         let dir = path.as_str().split('/').next().unwrap_or_default();
-        let intact = &corrupt[batch.start..];
-        let is_replayed = self.has_journal_copy(dir, intact) && !self.is_checkpointed(dir, intact);
-        let restorable = is_replayed.then(|| path.clone());
+        let restorable = self.has_journal_copy(dir, &corrupt[batch.start..]).then(|| path.clone());
         *corrupt.get_mut(position)? ^= mask;
         let inode = self.durable.files.get(&path)?.0;
         self.inodes.get_mut(&inode)?.change(|bytes| bytes[position] ^= mask);
@@ -77,23 +73,6 @@ impl SimDisk {
             restorable,
         });
         Some(path)
-    }
-
-    /// Returns whether the newest checkpoint includes a batch of the log in `dir`. A checkpoint visits
-    /// the logs while turns go on, so it can include batches that are also in the journal's tail. Recovery
-    /// does not read those, and then reuses the journal file that has their copy.
-    fn is_checkpointed(&self, dir: &str, batch: &[u8]) -> bool {
-        let (Some(topic), Some(header)) = (partition_of(dir), BatchHeader::decode(batch)) else {
-            return false;
-        };
-        let images =
-            CHECKPOINT_FILES.into_iter().filter_map(|it| CheckpointImage::decode(self.bytes(it)));
-        let newest = images.max_by_key(|image| (image.generation, image.sequence));
-        newest.into_iter().flat_map(|image| image.logs).any(|log| {
-            log.topic == topic.topic
-                && log.id.partition == topic.partition
-                && header.base_offset < log.log_end
-        })
     }
 
     /// Returns whether [`Self::rot`] has changed the only copy of something, and it has not been put back.

@@ -7,8 +7,9 @@ use core::ops::Range;
 
 use bytes::Bytes;
 use kacrab_protocol::RawTaggedField;
-use kacrab_protocol::generated::ListOffsetsRequestData;
 use kacrab_protocol::generated::list_offsets_response::ListOffsetsPartitionResponse;
+use kacrab_protocol::generated::offset_fetch_response::OffsetFetchResponsePartitions;
+use kacrab_protocol::generated::{ListOffsetsRequestData, OffsetFetchRequestData};
 
 use crate::cluster::peer_protocol::PeerField;
 use crate::types::Offset;
@@ -89,6 +90,17 @@ impl LogStart {
         let data = Bytes::copy_from_slice(&last.to_be_bytes());
         vec![PeerField::DeletedRecord.with(data)]
     }
+}
+
+/// Lets a request for committed offsets also ask since when they are unchanged. Kafka ignores that.
+pub fn request_unchanged_since(request: &mut OffsetFetchRequestData) {
+    request._unknown_tagged_fields.push(PeerField::UnchangedSince.empty());
+}
+
+/// Reads the response to such a request.
+#[must_use]
+pub fn unchanged_since_ms(response: &OffsetFetchResponsePartitions) -> Option<i64> {
+    PeerField::UnchangedSince.find_array(&response._unknown_tagged_fields).map(i64::from_be_bytes)
 }
 
 #[cfg(test)]

@@ -206,6 +206,11 @@ impl ApiState {
         self.connections.entry(conn).or_default().software = software;
     }
 
+    /// Returns the release that another broker has stated in its handshake.
+    pub(crate) fn verdict_release(&self, conn: ConnId) -> Option<&str> {
+        self.software(conn).stated.as_deref()?.strip_prefix("verdict ")
+    }
+
     pub(super) fn software(&self, conn: ConnId) -> &ClientSoftware {
         &self.connections.get(&conn).unwrap_or(&self.default_connection).software
     }

@@ -52,6 +52,8 @@ pub use self::keys::PROBES;
 pub use self::keys::RETIRED_KEY;
 pub(crate) use self::logs::log_state::LogStateSnapshot;
 pub use self::membership::probe::{ConditionalPutProbe, ProbeResult};
+#[doc(hidden)]
+pub use self::membership::roster::{Departure, KnownBroker};
 pub(crate) use self::membership::{BrokerView, Membership, MembershipConfig, MembershipOutput};
 pub(crate) use self::membership_event::{
     DepartedBroker, MembershipEvent, ProposalId, RemotePrefix, UploadedSegments,

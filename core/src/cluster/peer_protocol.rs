@@ -15,6 +15,7 @@
 //! | Reports about clients | [`PeerField::Reports`] | 0.3.0 |
 //! | DescribeProducers for a replica | [`PeerField::Replica`] | 0.4.0 |
 //! | The last deleted record of a partition | [`PeerField::DeletedRecord`] | 0.4.0 |
+//! | The time since which a committed offset is unchanged | [`PeerField::UnchangedSince`] | 0.5.0 |
 //! | A backup's pause | A `Load` entry of [`PAUSE_NODE`] | 0.1.2 |
 //! | A broker's faults | A `Load` entry of [`HEALTH_NODE`] | 0.2.0 |
 //! | The check of the journal bucket | `Load` entries of [`CHALLENGE_NODE`] and [`ANSWER_NODE`] | 0.4.0 |
@@ -51,6 +52,8 @@ pub(crate) enum PeerField {
     Replica,
     /// In ListOffsets: empty, and asks for the last deleted record. In a partition of the response: its offset.
     DeletedRecord,
+    /// In OffsetFetch: empty, and asks since when the offsets are unchanged. In a partition of the response: that time.
+    UnchangedSince,
 }
 
 impl PeerField {
@@ -60,7 +63,7 @@ impl PeerField {
             Self::TopicId | Self::Origin | Self::LeaderEpoch | Self::Replica => 10_000,
             Self::Follower => 10_001,
             Self::Create | Self::DeletedRecord => 10_002,
-            Self::Created => 10_003,
+            Self::Created | Self::UnchangedSince => 10_003,
             Self::Reports => 10_200,
         }
     }
@@ -133,8 +136,9 @@ mod tests {
             Reports,
             Replica,
             DeletedRecord,
+            UnchangedSince,
         ];
         let tags = fields.map(|field| field.empty().tag - 10_000);
-        assert_eq!(tags, [1, 0, 2, 3, 0, 0, 200, 0, 2]);
+        assert_eq!(tags, [1, 0, 2, 3, 0, 0, 200, 0, 2, 3]);
     }
 }

@@ -225,6 +225,14 @@ impl GroupCoordinator {
         views.collect()
     }
 
+    /// Returns the time since which a committed offset has not changed.
+    pub(crate) fn unchanged_since_ms(&self, group: &str, tp: &TopicPartition) -> Option<i64> {
+        let ShardState::Active(shard) = self.shards.get(&self.partition_of(group))? else {
+            return None;
+        };
+        Some(shard.group(group)?.committed.get(tp)?.unchanged_since_ms)
+    }
+
     pub(crate) fn count_outstanding(&self, work: &mut OutstandingWork) {
         work.add("offsets topic appends in flight", self.in_flight.len());
         work.add("groups being deleted", self.deleting.len());

@@ -38,6 +38,9 @@ fn offset_bytes(tp: &TopicPartition, stored: &StoredOffset) -> u64 {
 pub(super) struct StoredOffset {
     pub(super) record_offset: Offset,
     pub(super) value: OffsetValue,
+    /// The time of the first commit of this offset. Clients repeat a commit while they make no progress.
+    /// After a load, it is that of the first commit that compaction has left.
+    pub(super) unchanged_since_ms: i64,
 }
 
 /// The members and offsets of a group.
@@ -195,7 +198,12 @@ impl GroupShard {
     ) {
         match (key, value) {
             (GroupKey::Offset { group, tp }, Some(value)) => {
-                let stored = StoredOffset { record_offset, value: value.clone() };
+                let previous = self.group(group).and_then(|it| it.committed.get(tp));
+                let unchanged_since_ms = previous
+                    .filter(|it| it.value.offset == value.offset)
+                    .map_or(value.commit_timestamp_ms, |it| it.unchanged_since_ms);
+                let stored =
+                    StoredOffset { record_offset, value: value.clone(), unchanged_since_ms };
                 self.put(producer, group, tp, stored);
             }
             (GroupKey::Offset { group, tp }, None) => self.remove_offset(group, tp),

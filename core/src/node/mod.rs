@@ -449,6 +449,13 @@ impl<'a> NodeView<'a> {
         self.cluster.map_or(&[], |cluster| cluster.membership.brokers())
     }
 
+    /// Returns the members of the cluster and the brokers that have left it in the last day, by id.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_brokers(&self) -> Vec<crate::cluster::KnownBroker> {
+        self.cluster.map(|cluster| cluster.membership.known_brokers()).unwrap_or_default()
+    }
+
     /// Returns the brokers that a response may name: the live ones, and those that have just crashed.
     #[must_use]
     pub fn advertised_brokers(&self) -> &'a [BrokerRegistration] {

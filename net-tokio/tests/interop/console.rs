@@ -54,7 +54,7 @@ async fn console_shows_the_blocking_transaction_and_how_to_end_it() {
     let page = page.replace("<span>", "").replace("</span>", "");
     for text in [
         "it's &lt;script&gt;mine&lt;/script&gt; &amp; \\u{202e}&quot;yours&quot;",
-        "<strong>2 records</strong> in 1 partition",
+        "<strong>2 offsets</strong> (records and transaction markers) in 1 partition",
         "orders-0</a>: blocked from offset 0 onwards",
         "The broker will abort it at ",
         "The transaction timeout is 1 min.",

@@ -20,6 +20,7 @@ use crate::api::delayed_request_state::DelayedRequest;
 use crate::api::error_response::reject;
 use crate::api::held;
 use crate::api::state::ApiBroker;
+use crate::cluster::peer_protocol::PeerField;
 use crate::error::ErrorCode;
 use crate::group::{
     CommitPartition, FetchedOffset, FetchedPartition, GroupError, OffsetCommit, PartitionResults,
@@ -224,6 +225,7 @@ pub(in crate::api) fn fetch(
             code => reject(broker, context, &Request::OffsetFetch(request), code),
         };
     }
+    let wants_times = PeerField::UnchangedSince.is_in(&request._unknown_tagged_fields);
     let groups = request
         .groups
         .into_iter()
@@ -243,13 +245,29 @@ pub(in crate::api) fn fetch(
                 epoch: group.member_epoch,
                 topics,
             };
-            fetch_group(broker, context, query, stable)
+            let mut group = fetch_group(broker, context, query, stable);
+            if wants_times {
+                add_unchanged_since(broker, &mut group);
+            }
+            group
         })
         .collect();
     let data = OffsetFetchResponseData { groups, ..Default::default() };
     match original {
         Some(request) if data.groups.iter().any(is_unstable) => hold(broker, request),
         _ => broker.respond(context.id, Response::OffsetFetch(data)),
+    }
+}
+
+fn add_unchanged_since(broker: &ApiBroker, group: &mut OffsetFetchResponseGroup) {
+    for topic in &mut group.topics {
+        let name = TopicName::from(topic.name.as_str());
+        for it in topic.partitions.iter_mut().filter(|it| it.committed_offset >= 0) {
+            let partition = TopicPartition::new(name.clone(), it.partition_index);
+            let since = broker.group.unchanged_since_ms(group.group_id.as_str(), &partition);
+            let field = since.map(|ms| PeerField::UnchangedSince.with(ms.to_be_bytes().to_vec()));
+            it._unknown_tagged_fields.extend(field);
+        }
     }
 }
 

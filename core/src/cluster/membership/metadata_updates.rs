@@ -96,6 +96,7 @@ impl Membership {
         self.reachability.on_metadata_object(writer);
         self.note_replacements(&entries);
         self.note_faults(now, writer, &entries);
+        self.note_departures(writer, &entries);
         let outdated = if is_own { Vec::new() } else { self.withdraw_conflicting(&entries) };
         let members: Vec<_> = self.view.incarnations().collect();
         let is_urgent = is_own && entries.iter().any(MetadataEntry::is_urgent);

@@ -37,6 +37,7 @@ pub(super) mod probe;
 mod reachability;
 mod refusals;
 mod replacement;
+pub(super) mod roster;
 mod shutdown;
 mod view;
 
@@ -149,6 +150,7 @@ pub(crate) struct Membership {
     departed: Vec<super::DepartedBroker>,
     /// The brokers in `brokers` and `departed`.
     advertised: Vec<BrokerRegistration>,
+    roster: roster::Roster,
     prefetch: MetadataPrefetch,
     integrity: MetadataIntegrity,
     /// The number of the newest snapshot that this broker has read or written.
@@ -190,6 +192,7 @@ impl Membership {
             brokers: Vec::new(),
             departed: Vec::new(),
             advertised: Vec::new(),
+            roster: roster::Roster::default(),
             integrity: MetadataIntegrity::default(),
             prefetch: MetadataPrefetch::default(),
             snapshot_number: 0,

@@ -138,6 +138,9 @@ impl ClusterRuntime {
             && let Some(PeerMessage::Ping(ping)) = PeerMessage::decode(data)
             && broker.has_cluster_action(conn)
         {
+            if let Some(release) = broker.api.verdict_release(conn) {
+                self.membership.note_release(ping.from, release);
+            }
             self.membership.on_ping(now.at, id.0, ping);
             return false;
         }

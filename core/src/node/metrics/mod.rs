@@ -14,7 +14,7 @@ use crate::api::{ShareMetrics, TopicTraffic};
 use crate::group::{GroupView, MemberView};
 use crate::partition::ProducerDescription;
 use crate::txn::OpenTransaction;
-use crate::types::{Offset, TopicId, TopicName, TopicPartition};
+use crate::types::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
 
 /// The metrics of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +63,13 @@ pub struct BlockedPartition {
     pub hidden: u64,
     /// The partition's state for the producer of the transaction.
     pub producer: ProducerDescription,
+    /// The producers of the partition's next open transactions, up to [`Self::WAITING_MAX`].
+    pub waiting: Vec<ProducerId>,
+}
+
+impl BlockedPartition {
+    /// The limit keeps the step of a scan short.
+    pub const WAITING_MAX: usize = 256;
 }
 
 /// The metrics of a group.
@@ -89,6 +96,8 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// The partition's high watermark at the time of the scan, or -1 if another broker leads it.
     pub end: Offset,
+    /// The wall-clock time since which the offset has not changed, if the coordinator has reported it.
+    pub unchanged_since_ms: Option<i64>,
 }
 
 impl CommittedOffset {

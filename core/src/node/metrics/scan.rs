@@ -139,7 +139,9 @@ impl NodeView<'_> {
         let holder = log.filter(|_| hidden > 0).and_then(|log| {
             let producer = log.holder()?;
             let partition = log.topic().clone();
-            Some(BlockedPartition { partition, last_stable_offset, hidden, producer })
+            let waiting = log.open_transactions().skip(1).take(BlockedPartition::WAITING_MAX);
+            let waiting = waiting.collect();
+            Some(BlockedPartition { partition, last_stable_offset, hidden, producer, waiting })
         });
         let held_since_ms = holder.as_ref().map_or(-1, |held| held.producer.last_timestamp_ms);
         held.extend(holder);
@@ -224,7 +226,8 @@ impl NodeView<'_> {
                 None if self.is_led_elsewhere(id) => -1,
                 None => return None,
             };
-            Some(CommittedOffset { partition, offset: offset?, end })
+            let unchanged_since_ms = broker.group.unchanged_since_ms(&found.group.id, &partition);
+            Some(CommittedOffset { partition, offset: offset?, end, unchanged_since_ms })
         }));
         (ScanStage::Group(if is_all { at + 1 } else { at }), scanned)
     }

@@ -106,8 +106,12 @@ fn consumer_lag_is_measured_to_the_high_watermark() {
     let mut node = TestNode::open();
     node.topic("t", 400);
     node.plain("t-7", 5);
-    let before =
-        CommittedOffset { partition: TopicPartition::new("t", 0), offset: i64::MIN, end: 5 };
+    let before = CommittedOffset {
+        partition: TopicPartition::new("t", 0),
+        offset: i64::MIN,
+        end: 5,
+        unchanged_since_ms: None,
+    };
     assert_eq!(before.lag(), 5, "a client may commit any offset");
     assert_eq!(CommittedOffset { offset: i64::MAX, ..before }.lag(), 0);
     let offsets: Vec<_> =
@@ -154,4 +158,18 @@ fn traffic_of_one_request_is_counted_for_each_of_its_topics() {
         node.inner.view().topic_traffic().map(|(_, it)| (it.produces, it.messages_in)).collect();
     counted.sort_unstable();
     assert_eq!(counted, [(2, 10), (3, 15)]);
+}
+
+#[test]
+fn repeated_commit_of_an_offset_is_no_progress() {
+    let mut node = TestNode::open();
+    node.topic("t", 1);
+    let mut commit_later = |offset| {
+        node.pass_ms(5_000);
+        node.call(8, commit("readers", "t", &[(0, offset)]));
+        node.inner.view().metrics().group_figures[0].offsets[0].unchanged_since_ms.unwrap()
+    };
+    let first = commit_later(1);
+    assert_eq!(commit_later(1), first);
+    assert!(commit_later(2) >= first + 10_000);
 }

@@ -63,6 +63,11 @@ impl Partition {
         self.producers.get(&id).map(|entry| ProducerDescription::of(id, entry))
     }
 
+    /// Returns the producers of the open transactions, oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = ProducerId> + '_ {
+        self.transactions.open_producers()
+    }
+
     /// Returns the producer of the oldest open transaction, which holds back the last stable
     /// offset.
     #[must_use]
@@ -71,6 +76,6 @@ impl Partition {
         if self.transactions.oldest_open()? >= self.high_watermark {
             return None;
         }
-        self.producer(self.transactions.oldest_producer()?)
+        self.producer(self.open_transactions().next()?)
     }
 }

@@ -64,9 +64,9 @@ impl UnstableTransactions {
         self.ongoing.keys().next().copied()
     }
 
-    /// Returns the producer of the oldest open transaction.
-    pub(super) fn oldest_producer(&self) -> Option<ProducerId> {
-        self.ongoing.values().next().copied()
+    /// Returns the producers of the open transactions, oldest first.
+    pub(super) fn open_producers(&self) -> impl Iterator<Item = ProducerId> + '_ {
+        self.ongoing.values().copied()
     }
 
     /// Returns the first unstable offset, without capping it at the high watermark.

@@ -1,9 +1,11 @@
 //! Sends the console's requests to all brokers of a cluster, as the inter-broker principal.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use kacrab_protocol::generated::MetadataRequestData;
+use futures_util::future::join_all;
+use kacrab_protocol::generated::{DescribeLogDirsRequestData, MetadataRequestData};
 use tokio::time::timeout;
 use verdict_client::Client;
 use verdict_core::cluster::{BrokerRegistration, NodeId};
@@ -42,14 +44,32 @@ macro_rules! call {
 }
 pub(super) use call;
 
+pub(super) type Leaders = Arc<BTreeMap<TopicPartition, NodeId>>;
+
+/// The result of [`ClusterClient::probe`] for one broker.
+#[derive(Clone, Debug)]
+pub(super) enum ProbeResult {
+    Responded { is_drained: bool },
+    Failed(ClusterError),
+}
+
+/// Turns the failure of one broker into an empty result, so that the data of the others remains.
+/// [`ClusterClient::failures`] has the cause.
+pub(super) fn or_empty<T: Default>(result: Result<T, ClusterError>) -> Result<T, ClusterError> {
+    match result {
+        Err(ClusterError::Unreachable(..) | ClusterError::Rejected(..)) => Ok(T::default()),
+        other => other,
+    }
+}
+
 /// Connections to the live brokers, and the leaders of all partitions.
 pub(super) struct ClusterClient {
     config: InterBrokerConfig,
     brokers: Vec<BrokerRegistration>,
     connections: BTreeMap<NodeId, Client>,
-    leaders: BTreeMap<TopicPartition, NodeId>,
-    /// The brokers that have not responded. A page waits for each of them only once.
-    failures: BTreeMap<NodeId, ClusterError>,
+    pub(super) leaders: Leaders,
+    /// The brokers whose data is incomplete. A page waits only once for one that does not respond.
+    pub(super) failures: BTreeMap<NodeId, ClusterError>,
 }
 
 impl ClusterClient {
@@ -63,18 +83,41 @@ impl ClusterClient {
             config: config.clone(),
             brokers,
             connections: BTreeMap::new(),
-            leaders: BTreeMap::new(),
+            leaders: Leaders::default(),
             failures: BTreeMap::new(),
         };
+        let mut leaders = BTreeMap::new();
         let request = MetadataRequestData::default().with_topics(None);
         for topic in call!(client, own, Metadata 9, request).topics {
             let name = topic.name.unwrap_or_default();
             for partition in topic.partitions {
                 let key = TopicPartition::new(name.as_str(), partition.partition_index);
-                client.leaders.insert(key, partition.leader_id);
+                leaders.insert(key, partition.leader_id);
             }
         }
+        client.leaders = Arc::new(leaders);
         Ok(client)
+    }
+
+    /// Asks all brokers at once, so that several silent ones delay a page no longer than one does.
+    pub(super) async fn probe(&mut self) -> BTreeMap<NodeId, ProbeResult> {
+        let probes = self.nodes().into_iter().map(|node| {
+            let mut client = self.with_own_connections();
+            async move { (node, client.is_drained(node).await, client) }
+        });
+        let mut results = BTreeMap::new();
+        for (node, result, client) in join_all(probes.collect::<Vec<_>>()).await {
+            self.connections.extend(client.connections);
+            self.failures.extend(client.failures);
+            let responded = |is_drained| ProbeResult::Responded { is_drained };
+            results.insert(node, result.map_or_else(ProbeResult::Failed, responded));
+        }
+        results
+    }
+
+    async fn is_drained(&mut self, node: NodeId) -> Result<bool, ClusterError> {
+        let request = DescribeLogDirsRequestData::default().with_topics(Some(Vec::new()));
+        Ok(call!(self, node, DescribeLogDirs 5, request).results.iter().any(|it| it.is_cordoned))
     }
 
     /// Returns a client that can send requests at the same time as this one.
@@ -83,7 +126,7 @@ impl ClusterClient {
             config: self.config.clone(),
             brokers: self.brokers.clone(),
             connections: BTreeMap::new(),
-            leaders: self.leaders.clone(),
+            leaders: Arc::clone(&self.leaders),
             failures: self.failures.clone(),
         }
     }
@@ -110,7 +153,7 @@ impl ClusterClient {
         request: &Request,
     ) -> Result<Response, ClusterError> {
         let broker = self.brokers.iter().find(|it| it.id == node).ok_or(ClusterError::NotJoined)?;
-        if let Some(failure) = self.failures.get(&node) {
+        if let Some(failure @ ClusterError::Unreachable(..)) = self.failures.get(&node) {
             return Err(failure.clone());
         }
         let exchange = async {
@@ -142,6 +185,7 @@ impl ClusterClient {
             }
             _ => {}
         });
+        self.failures.extend(failure.clone().map(|it| (node, it)));
         failure.map_or(Ok(response), Err)
     }
 }

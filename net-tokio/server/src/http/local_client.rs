@@ -1,5 +1,6 @@
 //! Sends Kafka requests to the node on behalf of a console user, so that the ACLs apply to them.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use verdict_core::access::Principal;
 use verdict_core::io::ConnId;
 use verdict_core::request_memory::{ChargeId, Demand};
+use verdict_core::types::TopicName;
 use verdict_core::wire::{Request, RequestClass, Response};
 
 use super::AppState;
@@ -31,6 +33,8 @@ pub(super) struct LocalClient {
     calls: AtomicU64,
     inter_broker: Option<InterBrokerConfig>,
     cluster: Mutex<Option<ClusterClient>>,
+    /// The topics that the user is known to be allowed to read.
+    pub(super) readable_topics: Mutex<BTreeSet<TopicName>>,
 }
 
 impl LocalClient {
@@ -49,6 +53,7 @@ impl LocalClient {
             calls: AtomicU64::new(0),
             inter_broker,
             cluster: Mutex::new(None),
+            readable_topics: Mutex::default(),
         };
         context
             .submit(NodeEvent::Opened(conn, format!("/{}", address.to_canonical()).into()))
@@ -69,6 +74,13 @@ impl LocalClient {
             *cluster = Some(ClusterClient::connect(&self.context, config).await?);
         }
         Ok(MutexGuard::try_map(cluster, Option::as_mut).ok())
+    }
+
+    /// Finds the silent brokers, before requests to many leaders would wait for each in turn.
+    pub(super) async fn probe_cluster(&self) {
+        if let Ok(Some(mut cluster)) = self.cluster().await {
+            cluster.probe().await;
+        }
     }
 
     /// Returns `None` if the node has stopped or a segment file cannot be read.

@@ -35,6 +35,7 @@ use verdict_transport::runtime;
 use verdict_transport::runtime::WorkerHandle;
 
 use self::cluster_client::{ClusterClient, ClusterError};
+use self::cluster_view::ClusterSnapshot;
 use self::one_minute_rates::RateSampler;
 use self::snapshot::{BrokerSnapshot, NODE_TIMEOUT};
 use self::throughput::ThroughputHistory;
@@ -71,7 +72,7 @@ struct AppState {
     /// The snapshot for the metrics. In a cluster, it has the lag in partitions of other brokers.
     with_all_lags: TtlCache<Option<Arc<BrokerSnapshot>>>,
     /// The snapshot of all brokers, in a cluster.
-    cluster: Option<TtlCache<Result<Arc<BrokerSnapshot>, ClusterError>>>,
+    cluster: Option<TtlCache<Result<Arc<ClusterSnapshot>, ClusterError>>>,
     alive: TtlCache<bool>,
     rates: RateSampler,
     throughput: ThroughputHistory,
@@ -79,6 +80,8 @@ struct AppState {
     ready: watch::Receiver<bool>,
     listeners: watch::Receiver<ListenerStates>,
     bootstrap_info: Arc<BootstrapInfo>,
+    /// The wall-clock time at which the broker started.
+    started_ms: i64,
 }
 
 /// Binds to `address` and serves HTTP until the sender of `ready` is dropped.
@@ -150,6 +153,7 @@ fn routes(
         ready,
         listeners,
         bootstrap_info: Arc::new(bootstrap_info),
+        started_ms: verdict_transport::clock::wall_ms(),
     };
     Router::new()
         .route("/metrics", get(metrics))
@@ -163,7 +167,7 @@ async fn capture_cluster(
     shared: Arc<ConnectionContext>,
     config: InterBrokerConfig,
     local: TtlCache<Option<Arc<BrokerSnapshot>>>,
-) -> Result<Arc<BrokerSnapshot>, ClusterError> {
+) -> Result<Arc<ClusterSnapshot>, ClusterError> {
     let local = local.get().await.flatten().ok_or(ClusterError::NotJoined)?;
     cluster_view::capture(ClusterClient::connect(&shared, &config).await?, &local).await
 }

@@ -8,9 +8,7 @@ use verdict_core::cluster::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use verdict_client::consumer::IsolationLevel;
-use verdict_collections::IndirectSort;
 use verdict_core::group_lag::LogStart;
-use verdict_core::node::CommittedOffset;
 use verdict_core::types::{Offset, TopicPartition};
 
 use super::cluster_client::{ClusterClient, ClusterError};
@@ -44,18 +42,15 @@ pub(super) async fn complete(
     if let Err(error) = result.unwrap_or(Err(ClusterError::TimedOut)) {
         tracing::warn!(%error, "the consumer lag metrics omit partitions of other brokers");
     }
-    let mut metrics = local.broker_metrics.clone();
+    let mut metrics = local.with_remote_offsets();
     for (partition, range) in &ends {
         if let Some(log) = partition_mut(&mut metrics, partition) {
             log.log_start = range.start.offset;
         }
     }
-    for (group, remote) in metrics.group_figures.iter_mut().zip(&local.remote_offsets) {
-        for committed in remote {
-            let end = ends.get(&committed.partition).map_or(committed.end, |log| log.end);
-            group.offsets.push(CommittedOffset { end, ..committed.clone() });
-        }
-        group.offsets.order_by(|one, other| one.partition.cmp(&other.partition));
+    let offsets = metrics.group_figures.iter_mut().flat_map(|group| &mut group.offsets);
+    for committed in offsets.filter(|it| it.end < 0) {
+        committed.end = ends.get(&committed.partition).map_or(committed.end, |log| log.end);
     }
     let mut complete = local.with_metrics(metrics);
     complete.add_log_starts(ends.into_iter().map(|(partition, log)| (partition, log.start)));

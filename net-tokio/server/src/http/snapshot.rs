@@ -239,12 +239,14 @@ impl BrokerSnapshot {
         }
     }
 
-    /// Returns this snapshot of one broker of a cluster, with every group marked as incomplete.
-    pub(super) fn without_other_brokers(&self) -> Self {
+    /// Returns the metrics with all committed offsets, also those whose end is unknown.
+    pub(super) fn with_remote_offsets(&self) -> BrokerMetrics {
         let mut metrics = self.broker_metrics.clone();
-        metrics.knows_groups = false;
-        metrics.group_figures.iter_mut().for_each(|group| group.is_cut = true);
-        self.with_metrics(metrics)
+        for (group, remote) in metrics.group_figures.iter_mut().zip(&self.remote_offsets) {
+            group.offsets.extend_from_slice(remote);
+            group.offsets.order_by(|one, other| one.partition.cmp(&other.partition));
+        }
+        metrics
     }
 
     /// Adds what the leaders of partitions have said about their deleted records.

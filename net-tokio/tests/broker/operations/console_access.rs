@@ -11,8 +11,9 @@ use super::{Broker, assert_contains};
 /// `admin:admin-secret` in Base64.
 const ADMIN: &str = "YWRtaW46YWRtaW4tc2VjcmV0";
 const RECORDS: (&str, &str) = ("KAFKA_VERDICT_CONSOLE_RECORDS", "true");
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 10] = [
     "/",
+    "/brokers",
     "/topics",
     "/topic?name=own-orders",
     "/groups",
@@ -104,7 +105,7 @@ fn counts_omit_what_the_user_may_not_describe() {
     let page = |path| broker.get(path, Some(ALICE));
     assert_contains(&page("/"), &["href=\"/topics\">1<"]);
     assert_contains(&page("/group?name=own-readers"), &["Total lag: 1."]);
-    assert!(!page("/transactions").contains("known transactional ids"));
+    assert!(!page("/transactions").contains("The coordinators have"));
 }
 
 #[test]

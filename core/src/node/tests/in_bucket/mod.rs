@@ -26,6 +26,7 @@ mod racks;
 mod replacement;
 mod request_buffers;
 mod retention_defaults;
+mod roster;
 mod salvage;
 mod segment_index;
 mod shared_objects;

@@ -7,11 +7,12 @@ use kacrab_protocol::{KafkaString, generated as kafka};
 use verdict_collections::IndirectSort;
 use verdict_core::cluster::NodeId;
 use verdict_core::group::{GroupView, MemberView};
+use verdict_core::group_lag;
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics, SharePartitionMetrics};
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::streams::DescribeRequest;
 
-use crate::http::cluster_client::{ClusterClient, ClusterError, call};
+use crate::http::cluster_client::{ClusterClient, ClusterError, call, or_empty};
 use crate::http::snapshot::partition_metrics;
 
 const STATES: [&str; 8] = [
@@ -45,17 +46,13 @@ pub(super) async fn read(
         GroupIds(call!(client, node, ListGroups 5, kafka::ListGroupsRequestData::default()).groups);
     let mut members = members(client, node, &ids).await?;
     let mut offsets = committed_offsets(client, node, &ids, metrics).await?;
-    read_share_offsets(client, node, &ids, metrics).await?;
+    let has_share_offsets =
+        or_empty(read_share_offsets(client, node, &ids, metrics).await.map(|()| true))?;
     for listed in ids.0 {
         let id = listed.group_id.as_str();
         let kind = listed.group_type.as_str().to_lowercase();
         let members = members.remove(id).unwrap_or_default();
-        let mut offsets = offsets.remove(id).unwrap_or_default();
-        let is_served = |it: &CommittedOffset| {
-            partition_metrics(metrics, &it.partition).is_some_and(|log| log.is_led)
-        };
-        let is_cut = !offsets.iter().all(is_served);
-        offsets.retain(is_served);
+        let offsets = offsets.remove(id).unwrap_or_default();
         let state =
             STATES.into_iter().find(|it| *it == listed.group_state.as_str()).unwrap_or("Unknown");
         metrics.group_figures.push(GroupMetrics {
@@ -67,7 +64,7 @@ pub(super) async fn read(
             },
             members,
             offsets,
-            is_cut,
+            is_cut: kind == "share" && !has_share_offsets,
             is_share: kind == "share",
         });
     }
@@ -141,6 +138,7 @@ async fn committed_offsets(
         let group = kafka::offset_fetch_request::OffsetFetchRequestGroup::default();
         request.groups.push(group.with_group_id(id).with_topics(None));
     }
+    group_lag::request_unchanged_since(&mut request);
     let mut all = BTreeMap::new();
     for group in call!(client, node, OffsetFetch 8, request).groups {
         let mut offsets = Vec::new();
@@ -151,7 +149,8 @@ async fn committed_offsets(
                     offsets.push(CommittedOffset {
                         partition,
                         offset: it.committed_offset,
-                        end: log.high_watermark,
+                        end: if log.is_led { log.high_watermark } else { -1 },
+                        unchanged_since_ms: group_lag::unchanged_since_ms(it),
                     });
                 }
             }

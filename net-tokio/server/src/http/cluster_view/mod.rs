@@ -16,18 +16,45 @@ use verdict_core::partition::ProducerDescription;
 use verdict_core::txn::{OpenTransaction, TxnState};
 use verdict_core::types::{Offset, ProducerId, TopicPartition};
 
-use super::cluster_client::{ClusterClient, ClusterError, call};
+use super::cluster_client::{ClusterClient, ClusterError, Leaders, ProbeResult, call, or_empty};
 use super::snapshot::{BrokerSnapshot, partition_metrics};
 use verdict_client::consumer::IsolationLevel;
 
 /// The lists omit what the principal may not describe. A request for this name reveals that.
 const UNUSED_NAME: &str = "verdict-console-permission-check";
 
+/// The state of the cluster, as far as its brokers have reported it.
+pub(super) struct ClusterSnapshot {
+    pub(super) snapshot: Arc<BrokerSnapshot>,
+    pub(super) leaders: Leaders,
+    pub(super) probes: BTreeMap<NodeId, ProbeResult>,
+    /// The reasons why data is missing.
+    pub(super) failures: Vec<ClusterError>,
+    /// Whether every leader has reported its blocked partitions.
+    pub(super) knows_blocked: bool,
+}
+
+impl ClusterSnapshot {
+    /// Returns the state of a standalone broker.
+    pub(super) fn standalone(snapshot: Arc<BrokerSnapshot>) -> Self {
+        let (leaders, probes, failures) = Default::default();
+        Self { snapshot, leaders, probes, failures, knows_blocked: true }
+    }
+
+    /// Returns the part of a cluster that this broker knows without asking another.
+    pub(super) fn without_other_brokers(local: &BrokerSnapshot, cause: ClusterError) -> Self {
+        let mut metrics = local.with_remote_offsets();
+        (metrics.knows_groups, metrics.knows_transactions) = (false, false);
+        Self { failures: vec![cause], ..Self::standalone(Arc::new(local.with_metrics(metrics))) }
+    }
+}
+
 pub(super) async fn capture(
     mut client: ClusterClient,
     local: &BrokerSnapshot,
-) -> Result<Arc<BrokerSnapshot>, ClusterError> {
+) -> Result<Arc<ClusterSnapshot>, ClusterError> {
     let client = &mut client;
+    let probes = client.probe().await;
     let mut metrics = local.broker_metrics.clone();
     metrics.transactions.clear();
     metrics.transactional_ids = 0;
@@ -35,35 +62,44 @@ pub(super) async fn capture(
     metrics.share.partitions.clear();
     let mut starts = BTreeMap::new();
     for node in client.nodes() {
-        starts.extend(log_starts(client, node).await?);
-        read_partitions(client, node, &starts, &mut metrics).await?;
+        starts.extend(or_empty(log_starts(client, node).await)?);
+        or_empty(read_partitions(client, node, &starts, &mut metrics).await)?;
     }
     let blocked_before = blocked_partitions(client, &metrics).await?;
     let mut reports = Vec::new();
     for node in client.nodes() {
-        reports.extend(read_transactions(client, node, &mut metrics).await?);
-        groups::read(client, node, &mut metrics).await?;
+        reports.extend(or_empty(read_transactions(client, node, &mut metrics).await)?);
+        or_empty(groups::read(client, node, &mut metrics).await)?;
     }
     // A transaction that has ended meanwhile would look as if no coordinator knew it.
     metrics.held = blocked_partitions(client, &metrics).await?;
     metrics.held.retain(|it| blocked_before.iter().any(|before| before.partition == it.partition));
     let internal = metrics.topics.iter().filter(|topic| topic.name.is_internal());
     let mut has_coordinators = internal.flat_map(|topic| &topic.partitions).all(|it| it.is_led);
+    let mut knows_blocked = true;
     // A coordinator that has moved meanwhile may have been missed on both brokers.
     for node in client.nodes() {
-        let served = list_offsets(client, node, -1, IsolationLevel::Uncommitted).await?;
-        has_coordinators &=
-            client.led_by(node).iter().all(|it| !it.topic.is_internal() || served.contains_key(it));
+        let served = or_empty(list_offsets(client, node, -1, IsolationLevel::Uncommitted).await)?;
+        let has_failed = client.failures.contains_key(&node);
+        let led = client.led_by(node);
+        let mut coordinated = led.iter().filter(|it| it.topic.is_internal());
+        has_coordinators &= coordinated.all(|it| !has_failed && served.contains_key(it));
+        knows_blocked &= !has_failed || led.is_empty();
         update_ends(metrics.group_figures.iter_mut().flat_map(|it| &mut it.offsets), &served);
     }
     metrics.transactions.order_by_key(|open| open.start_ms);
-    metrics.knows_transactions = has_coordinators;
-    metrics.knows_groups = has_coordinators && metrics.group_figures.iter().all(|it| !it.is_cut);
+    (metrics.knows_transactions, metrics.knows_groups) = (has_coordinators, has_coordinators);
     metrics.groups = metrics.group_figures.len();
-    let mut whole = local.with_metrics(metrics);
-    whole.client_reports = reports;
-    whole.add_log_starts(starts.into_iter());
-    Ok(Arc::new(whole))
+    let mut snapshot = local.with_metrics(metrics);
+    snapshot.client_reports = reports;
+    snapshot.add_log_starts(starts.into_iter());
+    Ok(Arc::new(ClusterSnapshot {
+        snapshot: Arc::new(snapshot),
+        leaders: Arc::clone(&client.leaders),
+        probes,
+        failures: client.failures.values().cloned().collect(),
+        knows_blocked,
+    }))
 }
 
 /// Applies the ends that were read after the committed offsets. A group may have committed records that
@@ -73,7 +109,7 @@ fn update_ends<'a>(
     ends: &BTreeMap<TopicPartition, Offset>,
 ) {
     for committed in offsets {
-        if let Some(end) = ends.get(&committed.partition) {
+        if let Some(end) = ends.get(&committed.partition).filter(|_| committed.end >= 0) {
             committed.end = *end;
         }
     }
@@ -125,12 +161,22 @@ async fn read_partitions(
     starts: &BTreeMap<TopicPartition, LogStart>,
     metrics: &mut BrokerMetrics,
 ) -> Result<(), ClusterError> {
+    let request = kafka::DescribeLogDirsRequestData::default().with_topics(None);
+    let mut sizes = BTreeMap::new();
+    let dirs = call!(client, node, DescribeLogDirs 4, request).results;
+    for topic in dirs.iter().flat_map(|it| &it.topics) {
+        for it in &topic.partitions {
+            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
+            sizes.insert(partition, it.partition_size.try_into().unwrap_or(0));
+        }
+    }
     // Offsets only grow and `starts` was read first, so in this order none exceeds the next.
     let stable = list_offsets(client, node, -1, IsolationLevel::Committed).await?;
     for (partition, end) in list_offsets(client, node, -1, IsolationLevel::Uncommitted).await? {
         if let Some(log) = partition_mut(metrics, &partition)
             && let Some(start) = starts.get(&partition)
             && let Some(&last_stable_offset) = stable.get(&partition)
+            && let Some(&bytes) = sizes.get(&partition)
         {
             *log = PartitionMetrics {
                 is_led: true,
@@ -139,21 +185,9 @@ async fn read_partitions(
                 last_stable_offset,
                 high_watermark: end,
                 log_end: end,
+                bytes,
                 ..*log
             };
-        }
-    }
-    let request = kafka::DescribeLogDirsRequestData::default().with_topics(None);
-    for topic in
-        call!(client, node, DescribeLogDirs 4, request).results.iter().flat_map(|it| &it.topics)
-    {
-        for it in &topic.partitions {
-            let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
-            if client.leader(&partition) == Some(node)
-                && let Some(log) = partition_mut(metrics, &partition)
-            {
-                log.bytes = it.partition_size.try_into().unwrap_or(0);
-            }
         }
     }
     Ok(())
@@ -176,7 +210,8 @@ async fn producers(
                 ..Default::default()
             });
         }
-        for topic in call!(client, node, DescribeProducers 0, request).topics {
+        let described = async { Ok(call!(client, node, DescribeProducers 0, request).topics) };
+        for topic in or_empty(described.await)? {
             for partition in topic.partitions {
                 let key = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                 for it in partition.active_producers {
@@ -205,19 +240,22 @@ async fn blocked_partitions(
         partition_metrics(metrics, partition)
             .is_some_and(|it| it.last_stable_offset < it.high_watermark)
     };
-    let mut blocked = BTreeMap::new();
-    for (partition, producer) in producers(client, is_unstable).await? {
-        let Some(log) = partition_metrics(metrics, &partition) else { continue };
+    let mut open = producers(client, is_unstable).await?;
+    open.retain(|(_, producer)| producer.current_txn_start_offset >= 0);
+    open.order_by_key(|(partition, it)| (partition.clone(), it.current_txn_start_offset));
+    let blocked = open.chunk_by(|one, other| one.0 == other.0).filter_map(|of_partition| {
+        let ((partition, producer), later) = of_partition.split_first()?;
+        let log = partition_metrics(metrics, partition)?;
         let last_stable_offset = log.last_stable_offset;
-        if (0..=last_stable_offset).contains(&producer.current_txn_start_offset) {
-            let hidden = log.high_watermark.abs_diff(last_stable_offset);
-            blocked.insert(
-                partition.clone(),
-                BlockedPartition { partition, last_stable_offset, hidden, producer },
-            );
-        }
-    }
-    Ok(blocked.into_values().collect())
+        (producer.current_txn_start_offset <= last_stable_offset).then(|| BlockedPartition {
+            partition: partition.clone(),
+            last_stable_offset,
+            hidden: log.high_watermark.abs_diff(last_stable_offset),
+            producer: *producer,
+            waiting: later.iter().map(|(_, it)| it.producer_id).collect(),
+        })
+    });
+    Ok(blocked.collect())
 }
 
 async fn read_transactions(
@@ -258,9 +296,9 @@ async fn read_transactions(
 
 /// The partitions that know a producer id, and its transactional id.
 pub(super) struct ProducerUse {
-    pub(super) partitions: Vec<TopicPartition>,
+    pub(super) partitions: Vec<(TopicPartition, ProducerDescription)>,
     pub(super) transactional_id: Option<String>,
-    /// The reason why the other brokers of the cluster were not asked.
+    /// The reason why the partitions of other brokers are missing.
     pub(super) failure: Option<ClusterError>,
 }
 
@@ -268,23 +306,21 @@ pub(super) async fn find_producer(
     client: &mut ClusterClient,
     id: ProducerId,
 ) -> Result<ProducerUse, ClusterError> {
-    let mut all = producers(client, |_| true).await?;
-    all.retain(|(_, producer)| producer.producer_id == id);
+    client.probe().await;
+    let mut partitions = producers(client, |_| true).await?;
+    partitions.retain(|(_, producer)| producer.producer_id == id);
     let mut transactional_id = None;
     for node in client.nodes() {
         let request =
             kafka::ListTransactionsRequestData::default().with_producer_id_filters(vec![id]);
-        if let Some(owner) =
-            call!(client, node, ListTransactions 0, request).transaction_states.pop()
-        {
+        let listed =
+            async { Ok(call!(client, node, ListTransactions 0, request).transaction_states) };
+        if let Some(owner) = or_empty(listed.await)?.pop() {
             transactional_id = Some(owner.transactional_id.to_string());
         }
     }
-    Ok(ProducerUse {
-        partitions: all.into_iter().map(|(partition, _)| partition).collect(),
-        transactional_id,
-        failure: None,
-    })
+    let failure = client.failures.values().next().cloned();
+    Ok(ProducerUse { partitions, transactional_id, failure })
 }
 
 #[cfg(test)]
@@ -294,7 +330,12 @@ mod tests {
     #[test]
     fn group_that_overtook_the_first_end_still_lags_behind_the_second() {
         let partition = TopicPartition::new("t", 0);
-        let mut committed = CommittedOffset { partition: partition.clone(), offset: 15, end: 10 };
+        let mut committed = CommittedOffset {
+            partition: partition.clone(),
+            offset: 15,
+            end: 10,
+            unchanged_since_ms: None,
+        };
         update_ends([&mut committed], &BTreeMap::from([(partition, 40)]));
         assert_eq!(committed.lag(), 25);
     }

@@ -13,8 +13,8 @@ const CLIENTS_MAX: usize = 20;
 
 pub(super) fn section(context: &PageContext<'_>) -> Markup {
     let mut problems: Vec<_> =
-        context.snapshot.client_reports.iter().filter_map(|it| problem(context, it)).collect();
-    for ((group, topic), offsets) in context.snapshot.unread_deletions() {
+        context.model.client_reports().iter().filter_map(|it| problem(context, it)).collect();
+    for ((group, topic), offsets) in context.model.unread_deletions() {
         problems.push(html! {
             strong { "Records were deleted before group " (link("/group", group)) " read them: " }
             "up to " (number(offsets)) " in topic " (link("/topic", topic)) ". "
@@ -37,8 +37,8 @@ pub(super) fn section(context: &PageContext<'_>) -> Markup {
 /// Renders the clients that have written the most.
 pub(super) fn writers(context: &PageContext<'_>) -> Markup {
     let mut writers: Vec<_> = context
-        .snapshot
-        .client_reports
+        .model
+        .client_reports()
         .iter()
         .filter(|it| it.kind == ClientReportKind::Writes)
         .collect();
@@ -100,7 +100,7 @@ const fn describe_protection(protection: ClientProtection) -> &'static str {
 }
 
 pub(super) fn keeps_rebalancing(context: &PageContext<'_>, group: &str) -> bool {
-    context.snapshot.client_reports.iter().any(|it| {
+    context.model.client_reports().iter().any(|it| {
         it.kind == ClientReportKind::Rebalancing
             && *it.object == *group
             && exceeds_a_rolling_update(context, it)
@@ -113,7 +113,7 @@ fn link(page: &str, name: &str) -> Markup {
 
 fn problem(context: &PageContext<'_>, report: &ClientReport) -> Option<Markup> {
     let ClientReport { object, count, clients, .. } = report;
-    let ago = duration(context.snapshot.wall_ms.saturating_sub(report.last_ms).max(0));
+    let ago = duration(context.model.wall_ms.saturating_sub(report.last_ms).max(0));
     Some(match report.kind {
         ClientReportKind::Fencing => html! {
             strong { "Producers fence each other on the transactional id " bdi { (display_name(object)) } ": " }
@@ -134,7 +134,6 @@ fn problem(context: &PageContext<'_>, report: &ClientReport) -> Option<Markup> {
 
 /// Each member that restarts causes two rebalances.
 fn exceeds_a_rolling_update(context: &PageContext<'_>, report: &ClientReport) -> bool {
-    let groups = &context.snapshot.broker_metrics.group_figures;
-    let found = groups.binary_search_by(|it| (*it.group.id).cmp(&report.object));
-    found.is_ok_and(|at| report.count > 4 + 2 * groups[at].group.members as i64)
+    let group = context.model.group(&report.object);
+    group.is_ok_and(|group| report.count > 4 + 2 * group.view.members as i64)
 }

@@ -4,11 +4,14 @@
 use maud::{Markup, html};
 use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::api::ClientReportKind;
-use verdict_core::node::{BlockedPartition, BrokerMetrics};
+use verdict_core::node::BlockedPartition;
 use verdict_core::txn::{OpenTransaction, TxnState};
+use verdict_core::types::ProducerId;
 
 use super::context::PageContext;
 use super::format::{count, display_name, duration, number, timestamp};
+use super::known::{Listing, Missing};
+use super::model::Owner;
 use super::query::detail_url;
 use super::shell_quote::quote;
 
@@ -19,37 +22,30 @@ const LISTED_PARTITIONS_MAX: usize = 8;
 
 /// An open transaction that holds back the last stable offset of at least one partition.
 pub(super) struct BlockingTransaction<'a> {
-    /// The coordinator's state, or `None` if the coordinator does not know the transaction.
-    transaction: Option<&'a OpenTransaction>,
-    /// Whether the visitor may not describe its transactional id.
-    is_hidden: bool,
-    /// The blocked partitions, in descending order of blocked records. Never empty.
+    owner: Result<Owner<'a>, Missing>,
+    /// The blocked partitions, in descending order of blocked offsets. Never empty.
     partitions: Vec<&'a BlockedPartition>,
 }
 
-/// Returns all blocking transactions: hanging ones first, then the others from oldest to newest.
+/// Returns all blocking transactions: those without a known owner first, then the others from oldest to newest.
 pub(super) fn blocking_transactions<'a>(
-    metrics: &'a BrokerMetrics,
-    hidden: &'a [OpenTransaction],
-) -> Vec<BlockingTransaction<'a>> {
+    blocked: &Listing<&'a BlockedPartition>,
+    owner_of: impl Fn(ProducerId) -> Result<Owner<'a>, Missing>,
+) -> Listing<BlockingTransaction<'a>> {
     let mut by_producer: ChunkMap<(i64, i32), Vec<&BlockedPartition>> = ChunkMap::new();
-    for blocked in &metrics.held {
+    for blocked in blocked.known() {
         let producer = (blocked.producer.producer_id, blocked.producer.producer_epoch);
         by_producer.entry(producer).or_default().push(blocked);
     }
-    let visible = metrics.transactions.iter().map(|open| (open.producer_id, (open, false)));
-    let open: ChunkMap<i64, (&OpenTransaction, bool)> =
-        visible.chain(hidden.iter().map(|open| (open.producer_id, (open, true)))).collect();
-    let blocking = |(producer, mut partitions): ((i64, i32), Vec<_>)| {
+    let blocking = |((id, epoch), mut partitions): ((i64, i32), Vec<_>)| {
         partitions.order_by_key(|blocked: &&BlockedPartition| std::cmp::Reverse(blocked.hidden));
-        let owner = open.get(&producer.0).filter(|(open, _)| matches_epoch(open, producer.1));
-        let (transaction, is_hidden) = owner.copied().unzip();
-        BlockingTransaction { transaction, is_hidden: is_hidden.unwrap_or(false), partitions }
+        let owner = owner_of(id).and_then(|owner| {
+            matches_epoch(owner.transaction, epoch).then_some(owner).ok_or(Missing::Absent)
+        });
+        BlockingTransaction { owner, partitions }
     };
-    let mut transactions: Vec<BlockingTransaction<'_>> =
-        by_producer.into_iter().map(blocking).collect();
-    transactions.order_by_key(|blocking| blocking.transaction.map(|open| open.start_ms));
-    transactions
+    Listing::new(by_producer.into_iter().map(blocking), blocked.is_complete())
+        .sorted_by_key(|it| it.owner.ok().map(|owner| owner.transaction.start_ms))
 }
 
 /// Returns whether records with this producer epoch belong to the transaction. Committing or
@@ -62,16 +58,17 @@ fn matches_epoch(open: &OpenTransaction, epoch: i32) -> bool {
 impl<'a> BlockingTransaction<'a> {
     /// Returns the coordinator's state, if the visitor may describe it.
     pub(super) fn visible(&self) -> Option<&'a OpenTransaction> {
-        self.transaction.filter(|_| !self.is_hidden)
+        self.owner.ok().filter(|it| !it.is_hidden).map(|it| it.transaction)
     }
 
     /// Returns whether the transaction is hanging or old enough to be reported.
     pub(super) fn is_reportable(&self, now_ms: i64) -> bool {
-        self.transaction
-            .is_none_or(|open| now_ms.saturating_sub(open.start_ms) >= BLOCKING_THRESHOLD_MS)
+        self.owner.ok().is_none_or(|it| {
+            now_ms.saturating_sub(it.transaction.start_ms) >= BLOCKING_THRESHOLD_MS
+        })
     }
 
-    fn blocked_records(&self) -> u64 {
+    fn blocked_offsets(&self) -> u64 {
         self.partitions.iter().map(|blocked| blocked.hidden).sum()
     }
 
@@ -80,13 +77,11 @@ impl<'a> BlockingTransaction<'a> {
         html! {
             article class="hold" {
                 h3 {
-                    @match self.transaction {
-                        Some(_) if self.is_hidden => { "Transaction that you may not describe" }
-                        Some(open) => { "Transaction " bdi { (display_name(&open.transactional_id)) } }
-                        None if !context.snapshot.broker_metrics.knows_transactions => {
-                            "Transaction with an unknown owner"
-                        }
-                        None => { "Hanging transaction" }
+                    @match self.owner {
+                        Ok(Owner { is_hidden: true, .. }) => { "Transaction that you may not describe" }
+                        Ok(owner) => { "Transaction " bdi { (display_name(&owner.transaction.transactional_id)) } }
+                        Err(Missing::Unknown) => { "Transaction with an unknown owner" }
+                        Err(Missing::Absent) => { "Hanging transaction" }
                     }
                 }
                 (self.details(context))
@@ -96,24 +91,25 @@ impl<'a> BlockingTransaction<'a> {
 
     /// Renders the blocked partitions, the age of the transaction and how to end it.
     pub(super) fn details(&self, context: &PageContext<'_>) -> Markup {
-        let now_ms = context.snapshot.wall_ms;
+        let now_ms = context.model.wall_ms;
         let producer = &self.partitions[0].producer;
         html! {
             p {
-                "This transaction blocks " strong { (count(self.blocked_records(), "record", "records")) } " in "
+                "This transaction blocks " strong { (count(self.blocked_offsets(), "offset", "offsets")) }
+                " (records and transaction markers) in "
                 (count(self.partitions.len(), "partition", "partitions"))
+                @if !context.model.knows_all_partitions() { " (and possibly in others, which are unknown)" }
                 @if let Some(open) = self.visible() {
                     " and has been open for "
                     strong { (duration(now_ms.saturating_sub(open.start_ms))) }
                     ", since " (timestamp(open.start_ms, now_ms))
                 }
-                @if !self.is_hidden {
+                @if !self.owner.is_ok_and(|it| it.is_hidden) {
                     ". Producer id " (producer.producer_id)
                     ", epoch " (producer.producer_epoch)
-                    // This is a record timestamp, which may be absent.
+                    // This is a record timestamp, which may be absent or an event time.
                     @if producer.last_timestamp_ms > 0 {
-                        ", last write "
-                        (duration(now_ms.saturating_sub(producer.last_timestamp_ms))) " ago"
+                        ", last record from " (timestamp(producer.last_timestamp_ms, now_ms))
                     }
                 }
                 "."
@@ -131,28 +127,22 @@ impl<'a> BlockingTransaction<'a> {
                     li { "and " (self.partitions.len() - LISTED_PARTITIONS_MAX) " more" }
                 }
             }
-            @match self.transaction {
-                Some(_) if self.is_hidden => {
+            @match self.owner {
+                Ok(Owner { is_hidden: true, .. }) => {
                     p { "A user who may describe its transactional id can see how to end it." }
                 }
-                Some(open) => { (next_step(open, context)) }
-                None => { (self.hanging(context)) }
+                Ok(owner) => (next_step(owner.transaction, context)),
+                Err(Missing::Absent) => (self.hanging(context)),
+                Err(Missing::Unknown) => p {
+                    strong { "Its owner and its age are unknown, " }
+                    "because a coordinator has not reported its transactions. Reload this page in a moment."
+                },
             }
         }
     }
 
-    /// Renders the next step for a transaction that its coordinator does not know or has not loaded
-    /// yet.
+    /// Renders the next step for a transaction that its coordinator does not know.
     fn hanging(&self, context: &PageContext<'_>) -> Markup {
-        if !context.snapshot.broker_metrics.knows_transactions {
-            return html! {
-                p {
-                    strong { "The outcome is not known yet. " }
-                    "The broker is still loading the transaction state. Reload this page in \
-                         a moment."
-                }
-            };
-        }
         html! {
             p {
                 strong { "This transaction will not end by itself. " }
@@ -172,7 +162,7 @@ impl<'a> BlockingTransaction<'a> {
 
 /// Renders what will happen to an open transaction, and the command that aborts it.
 pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Markup {
-    let now_ms = context.snapshot.wall_ms;
+    let now_ms = context.model.wall_ms;
     if open.state != TxnState::Ongoing {
         return html! {
             p {
@@ -188,7 +178,7 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
             }
         };
     }
-    let owner = context.snapshot.client_reports.iter().find(|it| {
+    let owner = context.model.client_reports().iter().find(|it| {
         it.kind == ClientReportKind::OpenTransaction && it.object == *open.transactional_id
     });
     html! {
@@ -260,6 +250,7 @@ mod tests {
             partition: TopicPartition::new("t", partition),
             last_stable_offset: 5,
             hidden,
+            waiting: Vec::new(),
             producer: ProducerDescription {
                 producer_id,
                 producer_epoch,
@@ -283,26 +274,35 @@ mod tests {
         }
     }
 
+    fn blocking<'a>(
+        held: &'a [BlockedPartition],
+        open: &'a [OpenTransaction],
+        is_hidden: bool,
+    ) -> Listing<BlockingTransaction<'a>> {
+        blocking_transactions(&Listing::new(held, true), |id| {
+            let found = open.iter().find(|it| it.producer_id == id);
+            found.map(|transaction| Owner { transaction, is_hidden }).ok_or(Missing::Absent)
+        })
+    }
+
     #[test]
     fn hanging_transaction_is_listed_first_and_always_reported() {
-        let metrics = BrokerMetrics {
-            held: vec![
-                blocked_partition(0, 7, 4, 1),
-                blocked_partition(1, 7, 4, 9),
-                blocked_partition(2, 8, 3, 1),
-                blocked_partition(3, 9, 3, 1),
-            ],
-            transactions: vec![
-                open("mine", 7, TxnState::Ongoing, 1_000),
-                open("next", 8, TxnState::Ongoing, 0),
-                open("decided", 9, TxnState::PrepareCommit, 500),
-            ],
-            ..BrokerMetrics::default()
-        };
-        let transactions = blocking_transactions(&metrics, &[]);
+        let held = [
+            blocked_partition(0, 7, 4, 1),
+            blocked_partition(1, 7, 4, 9),
+            blocked_partition(2, 8, 3, 1),
+            blocked_partition(3, 9, 3, 1),
+        ];
+        let open = [
+            open("mine", 7, TxnState::Ongoing, 1_000),
+            open("next", 8, TxnState::Ongoing, 0),
+            open("decided", 9, TxnState::PrepareCommit, 500),
+        ];
+        let transactions = blocking(&held, &open, false);
+        let transactions = transactions.known();
         let names: Vec<Option<&str>> = transactions
             .iter()
-            .map(|blocking| blocking.transaction.map(|open| &*open.transactional_id))
+            .map(|it| it.visible().map(|open| &*open.transactional_id))
             .collect();
         assert_eq!(
             names,
@@ -310,7 +310,7 @@ mod tests {
             "epoch 3 of producer 8 does not belong to its current transaction"
         );
         assert_eq!(
-            (transactions[2].blocked_records(), transactions[2].partitions[0].hidden),
+            (transactions[2].blocked_offsets(), transactions[2].partitions[0].hidden),
             (10, 9)
         );
         assert!(
@@ -322,10 +322,10 @@ mod tests {
 
     #[test]
     fn hidden_transaction_is_not_taken_for_a_hanging_one() {
-        let held = vec![blocked_partition(0, 7, 4, 1)];
-        let metrics = BrokerMetrics { held, ..BrokerMetrics::default() };
-        let hidden = [open("", 7, TxnState::Ongoing, 1_000)];
-        let blocking = &blocking_transactions(&metrics, &hidden)[0];
-        assert!(blocking.visible().is_none() && !blocking.is_reportable(1_000));
+        let (held, hidden) =
+            ([blocked_partition(0, 7, 4, 1)], [open("", 7, TxnState::Ongoing, 1_000)]);
+        let transactions = blocking(&held, &hidden, true);
+        let first = &transactions.known()[0];
+        assert!(first.visible().is_none() && !first.is_reportable(1_000));
     }
 }

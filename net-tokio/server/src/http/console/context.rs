@@ -11,32 +11,39 @@ use tokio::time::timeout;
 use verdict_collections::ChunkSet;
 use verdict_core::access::{AclResource, Operation};
 use verdict_core::api::ConnectedClients;
-use verdict_core::health::Health;
+use verdict_core::health::{Health, HealthProblem};
 use verdict_core::metadata::DescribedConfig;
+use verdict_core::node::BrokerMetrics;
 use verdict_core::printable::escape;
-use verdict_core::txn::OpenTransaction;
-use verdict_core::types::TopicId;
+use verdict_core::types::{TopicId, TopicName};
 
+use super::brokers::Broker;
 use super::filter::{FilteredSnapshot, filter};
-use super::lag;
+use super::known::Count;
+use super::lag::LagDetails;
 use super::login::{self, Visitor};
+use super::model::{Model, Sources};
 use super::query::PageQuery;
 use crate::http::cluster_client::ClusterError;
+use crate::http::cluster_view::ClusterSnapshot;
+use crate::http::local_client::LocalClient;
 use crate::http::one_minute_rates::MinuteRates;
-use crate::http::snapshot::BrokerSnapshot;
+use crate::http::snapshot::{BrokerSnapshot, NODE_TIMEOUT};
 use crate::http::throughput::{Throughput, ThroughputHistory};
 use crate::http::{AppState, BootstrapInfo};
 use crate::metrics::ServerMetrics;
 
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Allows for a broker that is silent, and for another that becomes silent meanwhile.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time for reading the logs behind an exact lag. The console must stay usable while reads hang.
 const EXACT_LAG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The inputs for rendering a page.
 pub(super) struct PageContext<'a> {
-    pub(super) snapshot: BrokerSnapshot,
-    /// See [`FilteredSnapshot::hidden_transactions`].
-    pub(super) hidden_transactions: Vec<OpenTransaction>,
+    pub(super) model: Model,
+    /// The brokers by id, including those that have left recently.
+    pub(super) brokers: Vec<Broker>,
+    pub(super) started_ms: i64,
     /// `None` unless the visitor may describe everything.
     pub(super) whole_broker: Option<WholeBroker<'a>>,
     /// The problems and (next field) the remedies for overload, which `/ready` shows to everyone.
@@ -56,59 +63,80 @@ pub(super) struct PageContext<'a> {
 pub(super) struct WholeBroker<'a> {
     pub(super) metrics: &'a ServerMetrics,
     pub(super) rates: MinuteRates,
-    pub(super) transactional_ids: usize,
+    pub(super) transactional_ids: Count,
     /// The clients of this broker, or `None` if the protections are off.
     pub(super) connected_clients: Option<Vec<ConnectedClients>>,
 }
 
 impl<'a> PageContext<'a> {
-    /// Returns the inputs of the page at `path`. `local` is the snapshot of this broker.
+    /// Returns the inputs of the page at `path`. `local` is the snapshot of this broker. Returns `None`
+    /// if the node does not respond.
     pub(super) async fn new(
         state: &'a AppState,
         visitor: &Visitor,
         local: Arc<BrokerSnapshot>,
         path: &str,
         query: PageQuery,
-    ) -> Self {
+    ) -> Option<Self> {
         let permissions = &visitor.permissions;
         let metrics = &*state.shared.metrics;
-        let (whole, cluster_error) = with_other_brokers(state, local).await;
-        let FilteredSnapshot { snapshot, hidden_transactions } = filter(&whole, permissions);
+        let health = metrics.health();
+        let cluster = with_other_brokers(state, local).await;
+        let whole = &cluster.snapshot;
+        let FilteredSnapshot { snapshot, hidden_transactions } = filter(whole, permissions);
         let whole_broker = permissions.may_describe_everything().then(|| WholeBroker {
             metrics,
             rates: state.rates.rates_between(),
-            transactional_ids: whole.broker_metrics.transactional_ids,
+            transactional_ids: Count::new(
+                whole.broker_metrics.transactional_ids as u64,
+                whole.broker_metrics.knows_transactions,
+            ),
             connected_clients: whole.connected_clients.clone(),
         });
-        let mut notices = Vec::new();
+        let failures = cluster.failures.iter();
+        let mut notices: Vec<_> =
+            failures.map(|it| format!("Parts of this page are unknown, because {it}.")).collect();
         if whole_broker.is_none() {
             notices.push("This page covers only the topics, groups and transactional ids that you may describe.".into());
         }
-        let partitions = snapshot.broker_metrics.topics.iter().flat_map(|topic| &topic.partitions);
-        match (cluster_error, partitions.filter(|it| it.is_led_elsewhere).count()) {
-            (Some(error), _) => {
-                notices.push(format!("This page covers only this broker, because {error}."));
+        let mut visible = snapshot.with_remote_offsets();
+        let mut details = LagDetails::default();
+        if matches!(path, "/" | "/topic" | "/groups" | "/group") {
+            let read = read_lag_details(state, visitor, &visible, snapshot.wall_ms, &mut details);
+            if timeout(EXACT_LAG_TIMEOUT, read).await.is_err() {
+                notices.push(
+                    "The lag may include transaction markers and aborted records, because the console could not read the logs."
+                        .into(),
+                );
             }
-            (None, 0) => {}
-            (None, unserved) => notices.push(format!(
-                "Partitions of other brokers that are offline or moving, and are omitted: {unserved}."
-            )),
         }
-        let shows_lag = !matches!(path, "/topics" | "/transactions");
-        let snapshot = with_corrected_lag(state, &snapshot, shows_lag, &mut notices).await;
-        let mut topic_configs = None;
-        if path == "/topic"
-            && permissions.may(Operation::DescribeConfigs, AclResource::topic(&query.name))
-        {
-            let name = query.name.clone();
-            let configs = state.shared.inspect(move |view| view.topic_configs(&name)).await;
-            topic_configs = Some(configs.unwrap_or_default());
-        }
-        Self {
-            snapshot,
+        let stalled = details.apply(&mut visible, snapshot.wall_ms);
+        let known = state.shared.inspect(|view| (view.config().node_id, view.known_brokers()));
+        let (own_id, known) = timeout(NODE_TIMEOUT, known).await.ok()??;
+        let sources = Sources {
+            own_id,
+            has_damage: health.problems().any(|it| it == HealthProblem::CorruptData),
+            leaders: Arc::clone(&cluster.leaders),
+            knows_blocked: cluster.knows_blocked,
             hidden_transactions,
+            stalled,
+        };
+        let model = Model::new(snapshot.with_metrics(visible), sources);
+        let brokers = match state.cluster {
+            Some(_) => known
+                .into_iter()
+                .map(|it| Broker::of_cluster(it, own_id, &cluster.probes))
+                .collect(),
+            None => vec![Broker::standalone(own_id, &state.bootstrap_info.bootstrap, model.rack())],
+        };
+        let topic_configs =
+            if path == "/topic" { topic_configs(state, visitor, &query.name).await } else { None };
+        Some(Self {
+            model,
+            brokers,
+            started_ms: state.started_ms,
             whole_broker,
-            health: metrics.health(),
+            health,
             overload: metrics.overload.current().map(|it| it.remedy).collect(),
             bootstrap_info: &state.bootstrap_info,
             query,
@@ -116,7 +144,7 @@ impl<'a> PageContext<'a> {
             notices,
             throughput: &state.throughput,
             shows_clients: visitor.principal.is_some(),
-        }
+        })
     }
 
     /// Renders a text with a user name or a client address, or a link to authenticate in its place.
@@ -130,46 +158,49 @@ impl<'a> PageContext<'a> {
 
     /// Returns the throughput of a topic, or of all topics that the visitor may describe.
     pub(super) fn throughput(&self, topic: Option<TopicId>) -> Vec<Throughput> {
-        let visible: ChunkSet<TopicId> =
-            self.snapshot.broker_metrics.topics.iter().map(|it| it.id).collect();
+        let visible: ChunkSet<TopicId> = self.model.topics().map(|it| it.id).collect();
         // The history also has topics that have been deleted.
         let is_visible = |id| self.whole_broker.is_some() || visible.contains(&id);
         self.throughput.of(|id| topic.is_none_or(|it| it == id) && is_visible(id))
     }
 }
 
-/// Returns the snapshot of all brokers, or that of this broker and the reason why the others are missing.
-async fn with_other_brokers(
+async fn topic_configs(
     state: &AppState,
-    local: Arc<BrokerSnapshot>,
-) -> (Arc<BrokerSnapshot>, Option<ClusterError>) {
-    let Some(cluster) = &state.cluster else { return (local, None) };
-    let captured = timeout(CLUSTER_TIMEOUT, cluster.get()).await;
-    match captured.ok().flatten().unwrap_or(Err(ClusterError::TimedOut)) {
-        Ok(whole) => (whole, None),
-        Err(error) => (Arc::new(local.without_other_brokers()), Some(error)),
+    visitor: &Visitor,
+    name: &str,
+) -> Option<Vec<DescribedConfig>> {
+    if !visitor.permissions.may(Operation::DescribeConfigs, AclResource::topic(name)) {
+        return None;
     }
+    let name = name.to_owned();
+    Some(state.shared.inspect(move |view| view.topic_configs(&name)).await.unwrap_or_default())
 }
 
-async fn with_corrected_lag(
+async fn with_other_brokers(state: &AppState, local: Arc<BrokerSnapshot>) -> Arc<ClusterSnapshot> {
+    let Some(cluster) = &state.cluster else { return Arc::new(ClusterSnapshot::standalone(local)) };
+    let captured = timeout(CLUSTER_TIMEOUT, cluster.get()).await;
+    let captured = captured.ok().flatten().unwrap_or(Err(ClusterError::TimedOut));
+    captured.unwrap_or_else(|error| Arc::new(ClusterSnapshot::without_other_brokers(&local, error)))
+}
+
+async fn read_lag_details(
     state: &AppState,
-    snapshot: &BrokerSnapshot,
-    shows_lag: bool,
-    notices: &mut Vec<String>,
-) -> BrokerSnapshot {
+    visitor: &Visitor,
+    metrics: &BrokerMetrics,
+    now_ms: i64,
+    details: &mut LagDetails,
+) {
+    let Some(principal) = visitor.principal.clone() else { return };
+    let Some(client) = LocalClient::connect(state, visitor.address, principal).await else {
+        return;
+    };
     // With an authorizer, a user who may describe a group need not be allowed to read its topics.
-    if shows_lag && !state.bootstrap_info.has_authorizer {
-        let exact = lag::without_markers_and_deleted(state, snapshot, true);
-        if let Ok(exact) = timeout(EXACT_LAG_TIMEOUT, exact).await {
-            return exact;
-        }
+    if !state.bootstrap_info.has_authorizer {
+        details.count_records(&client, metrics).await;
     }
-    let counted = lag::without_markers_and_deleted(state, snapshot, false).await;
-    if shows_lag && counted.group_lags.iter().any(|it| it.lag > 0) {
-        notices.push(
-            "The lag includes transaction markers and aborted records, because the console could not read the logs."
-                .into(),
-        );
-    }
-    counted
+    let may_read = |topic: &TopicName| {
+        visitor.permissions.may(Operation::Read, AclResource::topic(topic.as_str()))
+    };
+    details.read_ages(&client, metrics, may_read, now_ms).await;
 }

@@ -23,7 +23,7 @@ pub(super) struct FilteredSnapshot {
 
 pub(super) fn filter(whole: &BrokerSnapshot, permissions: &Permissions) -> FilteredSnapshot {
     let is_visible = |partition: &TopicPartition| permissions.may_describe_topic(&partition.topic);
-    let (metrics, hidden_transactions) = filter_metrics(&whole.broker_metrics, permissions);
+    let (metrics, hidden_transactions) = filter_metrics(&whole.with_remote_offsets(), permissions);
     // This computes the lags again, and leaves all other fields empty.
     let mut snapshot = BrokerSnapshot::new(metrics, TopicTraffic::default(), whole.wall_ms);
     snapshot.client_reports =

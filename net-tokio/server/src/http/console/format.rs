@@ -1,6 +1,7 @@
 //! Formats names, numbers, sizes and times for display.
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use maud::{Markup, html};
 use verdict_core::printable::escape;
 
@@ -18,19 +19,22 @@ pub(super) fn display_name(name: &str) -> String {
     }
 }
 
-/// Renders bytes as text. Bytes that are not UTF-8 and invisible characters are escaped.
+/// Formats bytes as text. Bytes that are not UTF-8 and invisible characters are escaped.
+pub(super) fn escaped_bytes(bytes: &[u8]) -> String {
+    let chunks = bytes.utf8_chunks();
+    chunks.map(|it| format!("{}{}", escape(it.valid()), it.invalid().escape_ascii())).collect()
+}
+
+/// Renders a key, a value or a header on one line.
 pub(super) fn field(field: Option<&Bytes>) -> Markup {
-    html! {
-        @match field {
-            None => span.why { "null" },
-            Some(field) => code {
-                @for chunk in field.utf8_chunks() {
-                    (escape(chunk.valid()))
-                    @for byte in chunk.invalid() { (format!("\\x{byte:02x}")) }
-                }
-            },
-        }
-    }
+    html! { @match field { None => span.why { "null" }, Some(field) => code { (escaped_bytes(field)) } } }
+}
+
+/// Renders a value with its line breaks and tabs.
+pub(super) fn multiline_field(value: Option<&Bytes>) -> Markup {
+    let Some(text) = value.and_then(|it| std::str::from_utf8(it).ok()) else { return field(value) };
+    let line = |line: &str| line.split('\t').map(escape).collect::<Vec<_>>().join("\t");
+    html! { code { (text.lines().map(line).collect::<Vec<_>>().join("\n")) } }
 }
 
 /// Indents a JSON object or array without changing its tokens. Returns `None` for other data.
@@ -131,29 +135,19 @@ pub(super) fn duration(ms: i64) -> String {
 /// Formats a timestamp in UTC. Includes the date if it differs from the date of `now_ms`.
 pub(super) fn timestamp(ms: i64, now_ms: i64) -> String {
     const DAY_MS: i64 = 86_400_000;
-    let seconds = ms.rem_euclid(DAY_MS) / 1_000;
-    let time = format!("{:02}:{:02}:{:02} UTC", seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    let day = ms.div_euclid(DAY_MS);
-    if day == now_ms.div_euclid(DAY_MS) {
-        return time;
-    }
-    let (year, month, day) = date(day);
-    format!("{year}-{month:02}-{day:02} {time}")
+    let is_today = ms.div_euclid(DAY_MS) == now_ms.div_euclid(DAY_MS);
+    format_time(ms, if is_today { "%T UTC" } else { "%F %T UTC" })
 }
 
-/// Converts days since the Unix epoch to year, month and day. The calculation starts years in
-/// March, so that the leap day comes last.
-fn date(day: i64) -> (i64, i64, i64) {
-    const ERA_DAYS: i64 = 146_097;
-    let since = day + 719_468;
-    let era = since.div_euclid(ERA_DAYS);
-    let of_era = since.rem_euclid(ERA_DAYS);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + i64::from(month <= 2), month, day)
+/// Formats a timestamp in UTC, with its date and milliseconds.
+pub(super) fn record_timestamp(ms: i64) -> String {
+    format_time(ms, "%F %T%.3f UTC")
+}
+
+/// A client can set a time that no calendar has.
+fn format_time(ms: i64, format: &str) -> String {
+    Timestamp::from_millisecond(ms)
+        .map_or_else(|_| ms.to_string(), |it| it.strftime(format).to_string())
 }
 
 #[cfg(test)]
@@ -165,6 +159,12 @@ mod tests {
         assert_eq!(display_name("a\u{202e}b\nc"), "a\\u{202e}b\\nc");
         assert_eq!(display_name(""), "(empty)");
         assert_eq!(display_name(&"é".repeat(1_000)).chars().count(), NAME_CHARS_MAX + 1);
+    }
+
+    #[test]
+    fn value_keeps_its_lines_and_escapes_other_control_characters() {
+        let value = Bytes::from_static(b"a\tb\r\nc\x1b");
+        assert_eq!(multiline_field(Some(&value)).into_string(), "<code>a\tb\nc\\u{1b}</code>");
     }
 
     #[test]

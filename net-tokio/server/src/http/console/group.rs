@@ -1,142 +1,57 @@
 //! The page of one group: its members, and its offset and lag in each partition.
 
 use maud::{Markup, html};
-use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::group::MemberView;
-use verdict_core::node::GroupMetrics;
 use verdict_core::types::TopicPartition;
 
+use super::Page;
 use super::context::PageContext;
-use super::format::{display_name, number, offset};
-use super::groups::{lag_reason, total};
+use super::format::{count, display_name, duration, number, offset};
+use super::groups::lag_reason;
+use super::known::Count;
 use super::layout::{pagination, table};
-use super::query::ROWS_PER_PAGE;
-use crate::http::snapshot::{
-    known_lag, needs_offset, partition_metrics, share_partitions, topics_of,
-};
+use super::model::{Group, GroupActivity, PartitionProgress};
+use super::query::{ROWS_PER_PAGE, records_url};
+use super::records;
 
-/// A group's progress in one partition.
-#[derive(Default)]
-struct PartitionProgress<'a> {
-    /// The committed offset or the start offset, if there is one.
-    committed: Option<i64>,
-    /// `None` if the lag is unknown.
-    lag: Option<u64>,
-    end: Option<i64>,
-    /// The members to which the partition is assigned. Only a share group has several.
-    consumers: Vec<&'a MemberView>,
-    is_blocked: bool,
-}
-
-pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
-    let groups = &context.snapshot.broker_metrics.group_figures;
-    let at =
-        groups.binary_search_by(|group| (*group.group.id).cmp(context.query.name.as_str())).ok()?;
-    let group = &groups[at];
-    let group_lag = context.snapshot.group_lags[at];
-    let name = display_name(&group.group.id);
-    let rows = partition_progress(context, group);
-    let deleted =
-        group.offsets.iter().filter_map(|it| context.snapshot.unread_deletion(it)).count();
+pub(super) fn page(context: &PageContext<'_>) -> Page {
+    let group = &context.model.group(&context.query.name)?;
+    let name = display_name(&group.view.id);
+    let rows = group.partitions();
+    let deleted = group.partitions_with_unread_deletions();
     let content = html! {
         h1 { @if group.is_share { "Share group " } @else { "Group " } bdi { (name) } }
         p {
-            strong { "Total lag: " (total(context, group, group_lag)) ". " } (lag_reason(context, group, group_lag)) ". "
-            "State: " (group.group.state) "."
+            strong { "Total lag: " (group.lag) ". " } (lag_reason(context, group)) ". "
+            "State: " (group.view.state) "."
+        }
+        @if matches!(group.activity(), GroupActivity::Stalled { .. }) && group.blocked_partitions == 0 {
+            p {
+                "Check whether the consumer of a stalled partition has stopped polling, has paused the \
+                 partition, or keeps failing on a record from its committed offset on."
+            }
         }
         @if deleted > 0 {
-            p.bad { "In " (super::format::count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
+            p.bad { "In " (count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
         }
-        (super::lag::note(context.bootstrap_info, group_lag.lag))
-        @if group.is_cut {
-            p.bad { "This page is incomplete because the broker has too many groups, members and \
-                 offsets to list, or because a partition has no leader that responds." }
+        (super::lag::note(context.bootstrap_info, group.lag.at_least()))
+        @if !rows.is_complete() {
+            p.bad { "This page is incomplete, because the coordinator has not listed all members and offsets." }
         }
         h2 { "Partitions" }
-        @if rows.is_empty() && group.is_cut {
-            p { "The group's partitions are unknown." }
-        } @else if rows.is_empty() {
+        @if rows.count() == Count::ZERO {
             p { "The group has no assigned partitions and no committed offsets." }
         } @else {
-            (pagination("/group", &context.query, rows.len(), "partition", "partitions"))
-            (partition_table(context.query.rows(&rows), group))
+            (pagination("/group", &context.query, rows.count(), "partition", "partitions"))
+            (partition_table(context.query.rows(rows.known()), group))
         }
         (members(context, group))
     };
-    Some((format!("Group {name}"), content))
+    Ok((format!("Group {name}"), content))
 }
 
-/// Returns the partitions of the group's topics that have an owner, an offset or records: blocked ones
-/// first, then those with an unknown lag, and then by descending lag.
-fn partition_progress<'a>(
-    context: &PageContext<'_>,
-    group: &'a GroupMetrics,
-) -> Vec<(TopicPartition, PartitionProgress<'a>)> {
-    let mut rows: ChunkMap<TopicPartition, PartitionProgress<'a>> = ChunkMap::new();
-    for offset in &group.offsets {
-        let committed = Some(offset.offset);
-        let progress = PartitionProgress {
-            committed,
-            lag: known_lag(&context.snapshot.broker_metrics, offset),
-            end: high_watermark(context, &offset.partition),
-            ..PartitionProgress::default()
-        };
-        rows.insert(offset.partition.clone(), progress);
-    }
-    for it in share_partitions(&context.snapshot.broker_metrics, group) {
-        let progress = PartitionProgress {
-            committed: Some(it.start),
-            lag: Some(it.lag().unsigned_abs()),
-            end: Some(it.end),
-            ..PartitionProgress::default()
-        };
-        rows.insert(it.partition.clone(), progress);
-    }
-    let metrics = &context.snapshot.broker_metrics;
-    let topics = topics_of(group);
-    for topic in metrics.topics.iter().filter(|it| !group.is_cut && topics.contains(&&it.name)) {
-        for (index, log) in (0..).zip(&topic.partitions).filter(|(_, log)| needs_offset(log)) {
-            let partition = TopicPartition::new(topic.name.clone(), index);
-            rows.entry(partition).or_default().end = Some(log.high_watermark);
-        }
-    }
-    for member in &group.members {
-        for (topic, partition) in
-            member.partitions.iter().flat_map(|(t, at)| at.iter().map(move |p| (t, p)))
-        {
-            let partition = TopicPartition { topic: topic.clone(), partition: *partition };
-            let end = high_watermark(context, &partition);
-            let log = partition_metrics(metrics, &partition).filter(|it| it.is_led);
-            let progress = rows.entry(partition).or_default();
-            progress.lag = progress.lag.or(log.filter(|it| !needs_offset(it)).map(|_| 0));
-            progress.consumers.push(member);
-            progress.end = progress.end.or(end);
-        }
-    }
-    for blocked in context.snapshot.broker_metrics.held.iter().filter(|_| !group.is_share) {
-        if let Some(progress) = rows.get_mut(&blocked.partition) {
-            let is_stalled =
-                |committed| progress.lag > Some(0) && committed >= blocked.last_stable_offset;
-            progress.is_blocked = progress.committed.is_none_or(is_stalled);
-        }
-    }
-    let mut rows: Vec<_> = rows.into_iter().collect();
-    rows.order_by_key(|(_, progress)| {
-        std::cmp::Reverse((progress.is_blocked, progress.lag.unwrap_or(u64::MAX)))
-    });
-    rows
-}
-
-/// Returns the high watermark of a partition, if its leader has reported it.
-fn high_watermark(context: &PageContext<'_>, partition: &TopicPartition) -> Option<i64> {
-    let log = partition_metrics(&context.snapshot.broker_metrics, partition);
-    log.filter(|it| it.is_led).map(|it| it.high_watermark)
-}
-
-fn partition_table(
-    rows: &[(TopicPartition, PartitionProgress<'_>)],
-    group: &GroupMetrics,
-) -> Markup {
+fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], group: &Group<'_>) -> Markup {
+    let knows_members = group.members().is_complete();
     table(
         "Partitions",
         &html! {
@@ -152,33 +67,42 @@ fn partition_table(
                         (partition)
                         div.why {
                             @match place.consumers.as_slice() {
-                                [] => { "unassigned" }
+                                [] if knows_members => { "unassigned" }
+                                [] => { "its consumer is unknown" }
                                 [member] => { "assigned to " bdi { (display_name(&member.client_id)) } }
                                 members => { "assigned to " (members.len()) " members" }
                             }
                             @if place.is_blocked {
-                            ", blocked by " strong { a href="/#held" { "an open transaction" } }
-                        }
+                                ", blocked by " strong { a href="/#held" { "an open transaction" } }
+                            }
+                            @if let Some(ms) = place.stalled_ms { ", " strong { "stalled" } " for " (duration(ms)) }
                         }
                     }
-                    td.number { @if let Some(lag) = place.lag { (number(lag)) } @else { "unknown" } }
-                    td.number { @if let Some(committed) = place.committed { (offset(committed)) } @else if group.is_cut { "unknown" } @else { "none" } }
-                    td.number { @if let Some(end) = place.end { (number(end)) } @else { "–" } }
+                    td.number { (place.lag.map(number)) }
+                    td.number { (place.committed.map(|committed| html! {
+                        @match committed {
+                            Some(at @ 0..) if place.stalled_ms.is_some() => a href=(records_url(records::PATH, partition, at)) { (offset(at)) },
+                            Some(at) => (offset(at)),
+                            None => "none",
+                        }
+                    })) }
+                    td.number { (place.end.map(number)) }
                 }
             } }
         },
     )
 }
 
-fn members(context: &PageContext<'_>, group: &GroupMetrics) -> Markup {
+fn members(context: &PageContext<'_>, group: &Group<'_>) -> Markup {
+    let members = group.members();
     html! {
         h2 { "Members" }
-        @if group.members.is_empty() {
+        @if members.count() == Count::ZERO {
             p { "The group has no active members." }
         } @else {
             (table("Members", &html! {
                 thead { tr { th scope="col" { "Client id" } th.number scope="col" { "Partitions" } } }
-                tbody { @for member in group.members.iter().take(ROWS_PER_PAGE) {
+                tbody { @for member in members.known().iter().take(ROWS_PER_PAGE) {
                     tr {
                         th scope="row" {
                             bdi { (display_name(&member.client_id)) }
@@ -194,7 +118,9 @@ fn members(context: &PageContext<'_>, group: &GroupMetrics) -> Markup {
                     }
                 } }
             }))
-            @if group.members.len() > ROWS_PER_PAGE { p { "and " (group.members.len() - ROWS_PER_PAGE) " more" } }
+            @if let more @ 1.. = group.view.members.saturating_sub(members.known().len().min(ROWS_PER_PAGE)) {
+                p { "and " (number(more)) " more" }
+            }
         }
     }
 }

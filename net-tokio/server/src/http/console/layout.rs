@@ -7,11 +7,13 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use super::format::{count, timestamp};
+use super::format::timestamp;
+use super::known::Count;
 use super::query::{PageQuery, ROWS_PER_PAGE};
 
-const NAV_LINKS: [(&str, &str); 4] = [
+const NAV_LINKS: [(&str, &str); 5] = [
     ("/", "Overview"),
+    ("/brokers", "Brokers"),
     ("/topics", "Topics"),
     ("/groups", "Groups"),
     ("/transactions", "Transactions"),
@@ -103,9 +105,11 @@ pub(super) fn table(caption: &str, table: &Markup) -> Markup {
 pub(super) fn search_form(path: &str, query: &PageQuery, label_text: &str) -> Markup {
     html! {
         form.search role="search" action=(path) {
-            label for="search" { (label_text) }
-            input #search type="search" name="search" value=(query.search) autocomplete="off"
-                autocapitalize="off" spellcheck="false";
+            label {
+                (label_text)
+                input #search type="search" name="search" value=(query.search) autocomplete="off"
+                    autocapitalize="off" spellcheck="false";
+            }
             @if !query.sort.is_empty() { input type="hidden" name="sort" value=(query.sort); }
             button { "Search" }
         }
@@ -126,7 +130,7 @@ pub(super) fn sort_header(
     let order = if by == "name" { "ascending" } else { "descending" };
     html! {
         th scope="col" .number[by != "name"] aria-sort=[is_sorted.then_some(order)] {
-            a href=(format!("{path}?{}", query.encode())) { (head) }
+            a href=(query.url(path)) { (head) }
         }
     }
 }
@@ -135,19 +139,21 @@ pub(super) fn sort_header(
 pub(super) fn pagination(
     path: &str,
     query: &PageQuery,
-    rows: usize,
+    rows: Count,
     singular: &str,
     plural: &str,
 ) -> Markup {
-    let last = rows.saturating_sub(1) / ROWS_PER_PAGE;
-    let to = |page: usize| format!("{path}?{}", PageQuery { page, ..query.clone() }.encode());
+    let known = usize::try_from(rows.at_least()).expect("the rows are in memory");
+    let last = known.saturating_sub(1) / ROWS_PER_PAGE;
+    let current = query.page_of(known);
+    let to = |page: usize| PageQuery { page, ..query.clone() }.url(path);
     html! {
         nav.pages aria-label="Pagination" {
-            span { (count(rows, singular, plural)) }
+            span { (rows.of(singular, plural)) }
             @if last > 0 {
-                @if query.page > 0 { a rel="prev" href=(to(query.page.min(last + 1) - 1)) { "Previous" } }
-                span { "page " (query.page + 1) " of " (last + 1) }
-                @if query.page < last { a rel="next" href=(to(query.page + 1)) { "Next" } }
+                @if current > 0 { a rel="prev" href=(to(current - 1)) { "Previous" } }
+                span { "page " (current + 1) " of " (last + 1) }
+                @if current < last { a rel="next" href=(to(current + 1)) { "Next" } }
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The web console, for an operator who is investigating stalled consumers.
 //!
-//! It first shows the blocking transactions and how to end them, then consumer lag, then everything
-//! else. The pages are rendered on the server, use no scripts and are read-only. Names chosen by
+//! It first shows missing brokers, then the blocking transactions and how to end them, then consumer
+//! lag, then everything else.
+//! The pages are rendered on the server, use no scripts and are read-only. Names chosen by
 //! clients may contain any text: [`maud`] escapes them, and [`format::display_name`] makes invisible
 //! characters visible.
 //!
@@ -10,22 +11,33 @@
 
 mod applications;
 mod blocking_transactions;
+mod brokers;
 mod browse;
 mod chart;
 mod context;
+mod cursor;
 mod filter;
 mod format;
 mod group;
 mod groups;
+mod known;
 mod lag;
 mod layout;
+mod leader_requests;
 mod login;
+mod model;
 mod overview;
+mod partition_scan;
 mod permissions;
 mod query;
 mod record;
+mod record_filter;
+mod record_list;
 mod records;
+mod scanner;
 mod shell_quote;
+mod span;
+mod start;
 mod state;
 mod topics;
 mod transactions;
@@ -39,6 +51,7 @@ use axum::{Extension, Router, middleware};
 use maud::{Markup, html};
 
 use self::context::PageContext;
+use self::known::Missing;
 use self::layout::{html_response, unavailable};
 use self::login::Visitor;
 use self::permissions::AccessRulesCache;
@@ -47,12 +60,13 @@ use super::AppState;
 
 const STYLE: &str = include_str!("style.css");
 
-/// A function that renders a page's title and content. It returns `None` if the topic or group does
-/// not exist, or is hidden from the visitor.
-type PageRenderer = fn(&PageContext<'_>) -> Option<(String, Markup)>;
+/// The title and the content of a page, or the reason why its topic or group cannot be shown.
+type Page = Result<(String, Markup), Missing>;
+type PageRenderer = fn(&PageContext<'_>) -> Page;
 
-const PAGES: [(&str, PageRenderer); 6] = [
+const PAGES: [(&str, PageRenderer); 7] = [
     ("/", overview::page),
+    (brokers::PATH, brokers::list),
     ("/topics", topics::list),
     ("/topic", topics::page),
     ("/groups", groups::list),
@@ -77,7 +91,12 @@ pub(super) fn routes(state: &AppState) -> Router<AppState> {
     let login_state = (state.clone(), AccessRulesCache::default());
     let admitted = routes.route_layer(middleware::from_fn_with_state(login_state, login::admit));
     // The page that asks for a password needs the style.
-    admitted.route("/style.css", get(style))
+    admitted.route("/style.css", get(style)).fallback(unknown_path)
+}
+
+async fn unknown_path(uri: Uri) -> Response {
+    let content = html! { h1 { "Not found" } p { "The console has no page at this address." } };
+    html_response(&uri, StatusCode::NOT_FOUND, "Not found", &content, "", None)
 }
 
 async fn respond(state: &AppState, visitor: &Visitor, uri: &Uri, page: PageRenderer) -> Response {
@@ -87,23 +106,30 @@ async fn respond(state: &AppState, visitor: &Visitor, uri: &Uri, page: PageRende
     };
     let wall_ms = local.wall_ms;
     let query = PageQuery::parse(uri.query().unwrap_or(""));
-    let context = PageContext::new(state, visitor, local, uri.path(), query).await;
+    let Some(context) = PageContext::new(state, visitor, local, uri.path(), query).await else {
+        return unavailable(uri, is_ready);
+    };
     let notices = html! { @for notice in &context.notices { p.quiet { (notice) } } };
     let (status, title, content) = match page(&context) {
-        Some((title, content)) => (StatusCode::OK, title, html! { (notices) (content) }),
-        None => {
+        Ok((title, content)) => (StatusCode::OK, title, html! { (notices) (content) }),
+        Err(Missing::Absent) => {
             let content = html! {
                 h1 { "Not found" }
-                @if !context.snapshot.broker_metrics.knows_groups && uri.path() == "/group" {
-                    (notices)
-                    (groups::loading_notice(&context.snapshot))
-                } @else if context.whole_broker.is_some() {
-                    p { "The requested topic or group does not exist." }
-                } @else {
-                    p { "The requested topic or group does not exist, or you may not describe it." }
+                p {
+                    "The requested topic or group does not exist"
+                    @if context.whole_broker.is_none() { ", or you may not describe it" } "."
                 }
             };
             (StatusCode::NOT_FOUND, "Not found".to_owned(), content)
+        }
+        Err(Missing::Unknown) => {
+            let content = html! {
+                (notices)
+                h1 { "Unknown" }
+                p { "It is unknown whether this group exists, because a coordinator has not reported its groups. \
+                     Reload this page in a moment." }
+            };
+            (StatusCode::SERVICE_UNAVAILABLE, "Unknown".to_owned(), content)
         }
     };
     html_response(uri, status, &title, &content, &state.bootstrap_info.bootstrap, Some(wall_ms))

@@ -2,12 +2,13 @@
 
 use maud::{Markup, html};
 use verdict_core::health::HealthProblem;
-use verdict_core::node::PartitionMetrics;
 
-use super::blocking_transactions::{BlockingTransaction, blocking_transactions};
+use super::blocking_transactions::blocking_transactions;
 use super::context::{PageContext, WholeBroker};
 use super::format::{bytes, count, duration, number};
-use super::groups;
+use super::known::{Count, Known};
+use super::model::{Group, Topic, Unavailable};
+use super::{Page, brokers, groups};
 use crate::metrics::ListenerMetrics;
 use crate::metrics::histogram::{HistogramSummary, QUANTILES};
 
@@ -18,9 +19,10 @@ const GROUPS_MAX: usize = 10;
 /// The maximum number of offline partitions listed.
 const OFFLINE_PARTITIONS_MAX: usize = 20;
 
-pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
+pub(super) fn page(context: &PageContext<'_>) -> Page {
     let content = html! {
         h1 { "Broker overview" }
+        (brokers::section(context))
         (health_section(context))
         @if let Some(broker) = &context.whole_broker { (storage_section(broker)) }
         (offline_section(context))
@@ -34,8 +36,9 @@ pub(super) fn page(context: &PageContext<'_>) -> Option<(String, Markup)> {
             (super::state::section(context, broker))
         }
         (super::chart::throughput(&context.throughput(None)))
+        p.quiet { (brokers::history_note(context)) }
     };
-    Some(("Overview".to_owned(), content))
+    Ok(("Overview".to_owned(), content))
 }
 
 /// Renders the broker's problems, except those that [`storage_section`] describes.
@@ -103,17 +106,22 @@ fn storage_section(broker: &WholeBroker<'_>) -> Markup {
 
 /// Renders the offline partitions, if there are any.
 fn offline_section(context: &PageContext<'_>) -> Markup {
-    let partitions = context.snapshot.broker_metrics.topics.iter().flat_map(|topic| {
-        let each = topic.partitions.iter().enumerate();
-        let is_offline = |one: &PartitionMetrics| !one.is_led && !one.is_led_elsewhere;
-        each.filter(move |(_, partition)| is_offline(partition))
-            .map(move |(at, _)| (&topic.name, at))
-    });
-    let offline: Vec<_> = partitions.collect();
+    let with_cause = |cause| -> Vec<_> {
+        let of_topics = context.model.topics().flat_map(|topic| {
+            topic
+                .partitions()
+                .filter(move |it| it.log.err() == Some(cause))
+                .map(move |it| (topic.name, it.index))
+        });
+        of_topics.collect()
+    };
+    let offline = with_cause(Unavailable::Offline);
+    let loading = with_cause(Unavailable::NotLoaded);
     html! {
-        @if !offline.is_empty() && !context.snapshot.broker_metrics.knows_logs {
-            p { "The broker has just started and is loading its logs." }
-        } @else if !offline.is_empty() {
+        @if !loading.is_empty() {
+            p { (count(loading.len(), "partition is", "partitions are")) " not loaded yet, as after a start or a takeover." }
+        }
+        @if !offline.is_empty() {
             section.bad aria-labelledby="missing" {
                 h2 id="missing" { (count(offline.len(), "partition is", "partitions are")) " offline" }
                 p {
@@ -133,18 +141,25 @@ fn offline_section(context: &PageContext<'_>) -> Markup {
 
 /// Renders the transactions that block `read_committed` consumers.
 fn blocking_section(context: &PageContext<'_>) -> Markup {
-    let now_ms = context.snapshot.wall_ms;
-    let all = blocking_transactions(&context.snapshot.broker_metrics, &context.hidden_transactions);
-    let (reportable, recent): (Vec<BlockingTransaction<'_>>, Vec<BlockingTransaction<'_>>) =
-        all.into_iter().partition(|blocking| blocking.is_reportable(now_ms));
+    let model = &context.model;
+    let all = blocking_transactions(&model.blocked_partitions(), model.owners());
+    let recent = all.known().iter().filter(|it| !it.is_reportable(model.wall_ms)).count();
+    let reportable = all.filter(|it| it.is_reportable(model.wall_ms));
+    let total = reportable.count();
+    let reportable = reportable.known();
     html! {
         section aria-labelledby="held" {
             h2 id="held" { "Are read_committed consumers blocked?" }
-            @if reportable.is_empty() {
+            @if total == Count::ZERO {
                 p.good { strong { "No." } " No long-running transaction is blocking records." }
+            } @else if reportable.is_empty() {
+                p {
+                    strong { "Unknown." }
+                    " Some partitions have not reported their state. No long-running transaction blocks the others."
+                }
             } @else {
                 p.bad {
-                    strong { "Yes, by " (count(reportable.len(), "transaction", "transactions")) "." }
+                    strong { "Yes, by " (total.of("transaction", "transactions")) "." }
                     " Consumers cannot read past the first record of an open transaction \
                          until it ends."
                 }
@@ -153,9 +168,9 @@ fn blocking_section(context: &PageContext<'_>) -> Markup {
                     p { a href="/transactions" { "All open transactions" } }
                 }
             }
-            @if !recent.is_empty() {
+            @if recent > 0 {
                 p.quiet {
-                    (count(recent.len(), "transaction is", "transactions are"))
+                    (count(recent, "transaction is", "transactions are"))
                     " in progress and less than 10 s old, which is normal."
                 }
             }
@@ -165,27 +180,26 @@ fn blocking_section(context: &PageContext<'_>) -> Markup {
 
 /// Renders the groups with the highest lag.
 fn lag_section(context: &PageContext<'_>) -> Markup {
-    let lagging: Vec<_> = groups::by_lag(&context.snapshot);
-    let lagging: Vec<_> = lagging
-        .into_iter()
-        .filter(|(_, group_lag)| *group_lag != crate::http::snapshot::GroupLag::default())
-        .collect();
+    let lagging = groups::by_lag(&context.model).filter(Group::may_lag);
+    let first = &lagging.known()[..lagging.known().len().min(GROUPS_MAX)];
     html! {
         section aria-labelledby="behind" {
             h2 id="behind" { "Consumer lag" }
-            (groups::loading_notice(&context.snapshot))
-            @if !lagging.is_empty() {
+            (groups::incomplete_notice(&lagging))
+            @if !first.is_empty() {
                 (groups::table(
                     context,
-                    &lagging[..lagging.len().min(GROUPS_MAX)],
+                    first,
                     "Groups with lag",
                     &html! { th scope="col" { "Group" } th.number scope="col" { "Lag" } },
                 ))
-                (super::lag::note(context.bootstrap_info, lagging[0].1.lag))
+                (groups::lag_note(context, first))
                 p { a href="/groups" { "All groups" } }
-            } @else if !context.snapshot.unread_deletions().is_empty() {
+            } @else if lagging.count() != Count::ZERO {
+                p { strong { "Unknown." } " The groups that are known have no lag." }
+            } @else if !context.model.unread_deletions().is_empty() {
                 p { "No records are left to read, but some were deleted unread." }
-            } @else if context.snapshot.broker_metrics.knows_groups {
+            } @else {
                 p.good {
                     strong { "No lag." }
                     " Every group has committed up to the end of its partitions."
@@ -197,20 +211,20 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
 
 /// Renders the broker's load, and the size of its topics.
 fn load_section(context: &PageContext<'_>) -> Markup {
-    let metrics = &context.snapshot.broker_metrics;
-    let partitions = metrics.topics.iter().flat_map(|topic| &topic.partitions);
-    let size: u64 = partitions.clone().map(|partition| partition.bytes).sum();
-    let topics = metrics.topics.len() as u64;
+    let model = &context.model;
+    let partitions = || model.topics().flat_map(Topic::partitions);
+    let size: Count = partitions().map(|it| Known::from(it.log.ok().map(|log| log.bytes))).sum();
+    let topics = model.topics().len();
     let broker = context.whole_broker.as_ref();
     html! {
         section aria-labelledby="load" {
             h2 id="load" { "Broker load" }
             dl.facts {
                 @if let Some(broker) = broker { (request_stats(broker)) }
-                @if let Some(rack) = &metrics.rack { (stat("Rack", &html! { (rack) })) }
+                @if let Some(rack) = model.rack() { (stat("Rack", &html! { (rack) })) }
                 (stat("Topics", &html! { a href="/topics" { (number(topics)) } }))
-                (stat("Partitions", &html! { (number(partitions.count() as u64)) }))
-                (stat("Size on disk", &html! { a href="/topics?sort=size" { (bytes(size)) } }))
+                (stat("Partitions", &html! { (number(partitions().count())) }))
+                (stat("Size on disk", &html! { a href="/topics?sort=size" { (size.with(bytes)) } }))
                 @if let Some(volume) = broker.and_then(|it| it.metrics.storage_health().volume) {
                     (stat("Free disk space", &html! { (bytes(volume.usable_bytes)) }))
                 }

@@ -1,7 +1,10 @@
 //! The query string of a console page.
 
 use form_urlencoded::{Serializer, parse};
-use verdict_core::types::TopicPartition;
+use verdict_core::types::{Offset, TopicPartition};
+
+use super::format::number;
+use super::start::EPOCH_MS_MIN;
 
 /// The number of table rows per page.
 pub(super) const ROWS_PER_PAGE: usize = 50;
@@ -23,6 +26,10 @@ pub(super) struct PageQuery {
     pub(super) follows: bool,
     /// The offset or time of the first record to show.
     pub(super) from: String,
+    /// The key that records must have.
+    pub(super) key: String,
+    /// The [position](super::cursor) at which a list of records continues.
+    pub(super) cursor: String,
 }
 
 impl PageQuery {
@@ -32,7 +39,9 @@ impl PageQuery {
         for (key, value) in parse(query.as_bytes()) {
             match &*key {
                 "name" => page_query.name = value.into_owned(),
-                "search" => page_query.search = value.into_owned(),
+                "search" => page_query.search = value.trim().to_owned(),
+                "key" => page_query.key = value.into_owned(),
+                "cursor" => page_query.cursor = value.into_owned(),
                 "sort" => page_query.sort = value.into_owned(),
                 "from" => page_query.from = value.into_owned(),
                 "partition" if !value.is_empty() => {
@@ -49,13 +58,15 @@ impl PageQuery {
     }
 
     /// Encodes the parameters as a query string.
-    pub(super) fn encode(&self) -> String {
+    fn encode(&self) -> String {
         let mut query = Serializer::new(String::new());
         for (key, value) in [
             ("name", &self.name),
             ("search", &self.search),
             ("sort", &self.sort),
             ("from", &self.from),
+            ("key", &self.key),
+            ("cursor", &self.cursor),
         ] {
             if !value.is_empty() {
                 query.append_pair(key, value);
@@ -73,15 +84,14 @@ impl PageQuery {
         query.finish()
     }
 
-    /// Returns whether `name` contains the search text, ignoring ASCII case.
-    pub(super) fn matches(&self, name: &str) -> bool {
-        self.matches_bytes(name.as_bytes())
+    /// Returns the URL of a page with these parameters.
+    pub(super) fn url(&self, path: &str) -> String {
+        format!("{path}?{}", self.encode())
     }
 
-    pub(super) fn matches_bytes(&self, name: &[u8]) -> bool {
-        let search = self.search.as_bytes();
-        search.is_empty()
-            || name.windows(search.len()).any(|part| part.eq_ignore_ascii_case(search))
+    /// Returns whether `name` contains the search text, ignoring case.
+    pub(super) fn matches(&self, name: &str) -> bool {
+        self.search.is_empty() || name.to_lowercase().contains(&self.search.to_lowercase())
     }
 
     /// Returns the partition to which `from` refers.
@@ -89,28 +99,33 @@ impl PageQuery {
         TopicPartition::new(&*self.name, self.partition.unwrap_or(0))
     }
 
+    /// Returns the number of the current page of a list, which may have shrunk since the link was made.
+    pub(super) fn page_of(&self, rows: usize) -> usize {
+        self.page.min(rows.saturating_sub(1) / ROWS_PER_PAGE)
+    }
+
     /// Returns the rows of the current page.
     pub(super) fn rows<'a, T>(&self, rows: &'a [T]) -> &'a [T] {
-        let from = self.page.saturating_mul(ROWS_PER_PAGE).min(rows.len());
+        let from = self.page_of(rows.len()) * ROWS_PER_PAGE;
         &rows[from..rows.len().min(from + ROWS_PER_PAGE)]
     }
 }
 
 /// Returns the URL of a page about a position in a partition.
-pub(super) fn records_url(path: &str, partition: &TopicPartition, from: impl ToString) -> String {
+pub(super) fn records_url(path: &str, partition: &TopicPartition, offset: Offset) -> String {
     let query = PageQuery {
         name: partition.topic.to_string(),
         partition: Some(partition.partition),
-        from: from.to_string(),
+        from: if offset < EPOCH_MS_MIN { offset.to_string() } else { number(offset) },
         ..PageQuery::default()
     };
-    format!("{path}?{}", query.encode())
+    query.url(path)
 }
 
 /// Returns the URL of the page for one topic or group.
 pub(super) fn detail_url(path: &str, name: &str) -> String {
     let page_query = PageQuery { name: name.to_owned(), ..PageQuery::default() };
-    format!("{path}?{}", page_query.encode())
+    page_query.url(path)
 }
 
 #[cfg(test)]
@@ -127,16 +142,18 @@ mod tests {
             partition: Some(2),
             follows: true,
             from: "2026-01-31 09:30".to_owned(),
+            key: " \\xff".to_owned(),
+            cursor: "older-0-0--end".to_owned(),
         };
         assert_eq!(PageQuery::parse(&page_query.encode()), page_query);
         assert_eq!(PageQuery::parse("page=0&page=x&%zz=%ff&&="), PageQuery::default());
     }
 
     #[test]
-    fn page_beyond_the_last_has_no_rows() {
+    fn page_beyond_the_last_is_the_last() {
         let rows: Vec<usize> = (0..120).collect();
         let page = |page| PageQuery { page, ..PageQuery::default() }.rows(&rows).len();
-        assert_eq!([page(0), page(2), page(3), page(usize::MAX)], [50, 20, 0, 0]);
+        assert_eq!([page(0), page(2), page(3), page(usize::MAX)], [50, 20, 20, 20]);
     }
 
     #[test]
@@ -144,7 +161,7 @@ mod tests {
         let is_match = |search: &str, name| {
             PageQuery { search: search.to_owned(), ..PageQuery::default() }.matches(name)
         };
-        assert!(is_match("", "a") && is_match("ORD", "my-orders") && is_match("é", "café"));
+        assert!(is_match("", "a") && is_match("ORD", "my-orders") && is_match("É", "café"));
         assert!(!is_match("orders", "order"));
     }
 }

@@ -1,50 +1,44 @@
 //! The page of one record: its whole contents, and its transaction as far as the logs still tell.
 
-use std::ops::ControlFlow;
-
 use maud::{Markup, html};
 use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_core::access::AclResource;
-use verdict_core::batch::{self, BatchHeader};
+use verdict_core::batch::BatchHeader;
 use verdict_core::txn::ListFilters;
-use verdict_core::types::{Offset, TopicPartition, TxnDecision};
+use verdict_core::types::{Offset, TxnDecision};
 
-use super::browse::{self, BrowseError, Scanner};
-use super::format::{display_name, field, indented_json, number, timestamp};
+use super::format::{
+    display_name, escaped_bytes, field, indented_json, multiline_field, number, record_timestamp,
+};
 use super::layout::table;
+use super::leader_requests::{self, BrowseError};
 use super::permissions::Permissions;
 use super::query::{PageQuery, records_url};
+use super::records;
+use super::scanner::{PAGE_BYTES_MAX, Scanner};
+use super::span::{self, Span, SpanEnd};
 use crate::http::AppState;
 use crate::http::cluster_view::{self, ProducerUse};
 use crate::http::local_client::LocalClient;
 
-/// The number of offsets before and after a position that are searched for a transaction.
-const WINDOW: Offset = 2_000;
-/// The most by which the timestamps of one transaction's markers are assumed to differ.
-const MARKER_SPREAD_MS: u64 = 2;
-/// The same in a cluster, where it applies only if the times of the records agree.
-const CLUSTER_MARKER_SPREAD_MS: u64 = 30_000;
-
-/// The batches of one transaction in one partition.
-struct Span {
-    partition: TopicPartition,
-    first: BatchHeader,
-    last: BatchHeader,
-    records: i64,
-    marker: Option<(BatchHeader, TxnDecision)>,
-}
+/// The number of bytes that a page reads for a transaction. It does not decode the records.
+const TRANSACTION_BYTES_MAX: usize = 256 << 20;
+/// A longer time from the first record to the marker more likely means that records carry event times.
+const PLAUSIBLE_DURATION_MS: i64 = 15 * 60 * 1_000;
+/// The length of a key that fits into a link.
+const LINKED_KEY_BYTES_MAX: usize = 256;
 
 /// Reads the record at the query's offset.
 pub(super) async fn read(client: &LocalClient, query: &PageQuery) -> Result<LogEntry, BrowseError> {
-    let offset: Offset = query.from.parse().map_err(|_| BrowseError::InvalidStart)?;
+    let offset: Offset =
+        query.from.replace(',', "").parse().map_err(|_| BrowseError::InvalidStart)?;
     let partition = query.topic_partition();
     let mut found = None;
-    if browse::offsets(client, &partition).await?.contains(&offset) {
-        let keep = |entry| {
-            found = Some(entry);
-            ControlFlow::Break(())
-        };
-        Scanner::new(client).entries(&partition, offset..offset + 1, keep).await?;
+    if leader_requests::offsets(client, &partition).await?.contains(&offset) {
+        let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
+        if scanner.entries(&partition, offset..offset + 1, |it| found = Some(it)).await? == offset {
+            return Err(leader_requests::no_response());
+        }
     }
     found.ok_or(BrowseError::NoRecord)
 }
@@ -54,58 +48,91 @@ pub(super) async fn page(
     client: &LocalClient,
     permissions: &Permissions,
     query: &PageQuery,
-    now_ms: i64,
 ) -> Result<Markup, BrowseError> {
-    let entry = read(client, query).await?;
     let partition = query.topic_partition();
-    let stable = browse::last_stable_offset(client, &partition).await?;
-    let mut scanner = Scanner::new(client);
-    let spans = spans_near(&mut scanner, &partition, entry.producer_id, entry.offset).await?;
-    let own = spans.into_iter().find(|span| {
-        let end = span.marker.map_or(span.last, |(marker, _)| marker).last_offset();
-        (span.first.base_offset..=end).contains(&entry.offset)
-    });
-    let decision = own.as_ref().and_then(|span| span.marker).map(|(_, decision)| decision);
-    let is_aborted = entry.status == RecordStatus::Aborted || decision == Some(TxnDecision::Abort);
-    let transaction = match own {
-        Some(own) => {
-            let mut producer = find_producer(state, client, own.first.producer_id).await?;
-            producer.partitions.retain(|it| permissions.may_describe_topic(&it.topic));
-            let is_hidden =
-                |id: &mut String| !permissions.may_describe(AclResource::transactional_id(id));
-            producer.transactional_id.take_if(is_hidden);
-            transaction(&mut scanner, own, producer, now_ms).await?
-        }
-        None => html! { p { "The log has no transactional records at this offset." } },
+    let stable = leader_requests::last_stable_offset(client, &partition).await?;
+    let entry = read(client, query).await?;
+    let mut scanner = Scanner::new(client, TRANSACTION_BYTES_MAX);
+    let mut outcome = match entry.status {
+        RecordStatus::Committed => Some(TxnDecision::Commit),
+        RecordStatus::Aborted => Some(TxnDecision::Abort),
+        RecordStatus::Marker(decision) => Some(decision),
+        RecordStatus::Pending => None,
     };
-    let record = &entry.record;
+    let mut is_open = false;
+    let transaction =
+        match span::at(&mut scanner, &partition, entry.producer_id, entry.offset).await? {
+            Some(mut own) => {
+                let mut producer = find_producer(state, client, entry.producer_id).await?;
+                let starts_before = producer.partitions.iter().any(|(of, it)| {
+                    *of == partition && (0..=entry.offset).contains(&it.current_txn_start_offset)
+                });
+                match own.end {
+                    SpanEnd::Marker(_, decision) => outcome = Some(decision),
+                    SpanEnd::NotRead if starts_before => own.end = SpanEnd::Open,
+                    SpanEnd::Open | SpanEnd::NotRead => {}
+                }
+                is_open = matches!(own.end, SpanEnd::Open);
+                producer.partitions.retain(|(it, _)| permissions.may_describe_topic(&it.topic));
+                let is_hidden =
+                    |id: &mut String| !permissions.may_describe(AclResource::transactional_id(id));
+                producer.transactional_id.take_if(is_hidden);
+                transaction(client, own, outcome, producer).await
+            }
+            None if matches!(entry.status, RecordStatus::Marker(_)) => {
+                html! { p { "No record of the transaction was found shortly before its marker." } }
+            }
+            None => html! { p { "This record was written without a transaction." } },
+        };
     Ok(html! {
         h2 { "Offset " (number(entry.offset)) " of partition " (partition.partition) }
         @if let RecordStatus::Marker(_) = entry.status {
             p { "This is a transaction marker. No consumer receives it." }
-        } @else if is_aborted {
+        } @else if outcome == Some(TxnDecision::Abort) {
             p.bad { "read_committed consumers never receive this record, because its transaction was aborted." }
         } @else if entry.offset >= stable {
             p.bad {
-                "read_committed consumers cannot receive this record yet. They wait for "
+                @if outcome.is_some() || is_open {
+                    "read_committed consumers cannot receive this record yet."
+                } @else {
+                    "It is unknown whether read_committed consumers will receive this record."
+                }
+                " They wait for "
                 a href=(records_url("/record", &partition, stable)) { "the open transaction at offset " (number(stable)) } "."
             }
         } @else {
             p.good { "All consumers can receive this record." }
         }
-        @if record.timestamp >= 0 { p { "Timestamp: " (timestamp(record.timestamp, now_ms)) } }
-        p { "Key: " (field(record.key.as_ref())) }
+        (contents(query, &entry))
+        h2 { "Transaction" }
+        (transaction)
+    })
+}
+
+fn contents(query: &PageQuery, entry: &LogEntry) -> Markup {
+    let partition = query.topic_partition();
+    let record = &entry.record;
+    let key = record.key.as_deref().filter(|it| (1..=LINKED_KEY_BYTES_MAX).contains(&it.len()));
+    let same_key = key.map(|key| PageQuery {
+        name: query.name.clone(),
+        key: escaped_bytes(key),
+        ..PageQuery::default()
+    });
+    html! {
+        @if record.timestamp >= 0 { p { "Timestamp: " (record_timestamp(record.timestamp)) } }
+        p {
+            "Key: " (field(record.key.as_ref()))
+            @if let Some(query) = same_key { " " a href=(query.url(records::PATH)) { "Find all records with this key" } }
+        }
         @for header in &record.headers { p { "Header " (field(Some(&header.key))) ": " (field(header.value.as_ref())) } }
         pre.value {
             @match record.value.as_deref().and_then(indented_json) {
                 Some(json) => code { (json) },
-                None => (field(record.value.as_ref())),
+                None => (multiline_field(record.value.as_ref())),
             }
         }
         @if record.value.is_some() { p { a href=(records_url("/value", &partition, entry.offset)) { "Download the value" } } }
-        h2 { "Transaction" }
-        (transaction)
-    })
+    }
 }
 
 async fn find_producer(
@@ -113,150 +140,94 @@ async fn find_producer(
     client: &LocalClient,
     id: i64,
 ) -> Result<ProducerUse, BrowseError> {
-    let mut failure = None;
-    if let Some(mut cluster) = client.cluster().await? {
-        match cluster_view::find_producer(&mut cluster, id).await {
+    let failure = match client.cluster().await {
+        Ok(None) => None,
+        Ok(Some(mut cluster)) => match cluster_view::find_producer(&mut cluster, id).await {
             Ok(found) => return Ok(found),
-            Err(error) => failure = Some(error),
-        }
-    }
+            Err(error) => Some(error),
+        },
+        Err(error) => Some(error),
+    };
     let known = state.shared.inspect(move |view| {
         let written =
-            view.partitions().filter(|log| log.producers().any(|it| it.producer_id == id));
+            view.partitions().filter_map(|log| Some((log.topic().clone(), log.producer(id)?)));
         let ids = view.txn().list(0, &ListFilters::default()).unwrap_or_default().transactions;
         let owner = ids.into_iter().find(|it| it.producer_id == id);
         ProducerUse {
-            partitions: written.map(|log| log.topic().clone()).collect(),
+            partitions: written.collect(),
             transactional_id: owner.map(|it| it.transactional_id.to_string()),
             failure,
         }
     });
-    known.await.ok_or_else(browse::no_response)
+    known.await.ok_or_else(leader_requests::no_response)
 }
 
 async fn transaction(
-    scanner: &mut Scanner<'_>,
+    client: &LocalClient,
     own: Span,
+    outcome: Option<TxnDecision>,
     producer: ProducerUse,
-    now_ms: i64,
-) -> Result<Markup, BrowseError> {
+) -> Markup {
     let BatchHeader { producer_id, producer_epoch, .. } = own.first;
-    let ProducerUse { partitions, transactional_id, failure } = producer;
+    let ProducerUse { mut partitions, transactional_id, failure } = producer;
+    partitions.retain(|(partition, _)| *partition != own.partition);
+    let mut is_incomplete = matches!(own.end, SpanEnd::NotRead) && !partitions.is_empty();
+    let mut scanner = Scanner::new(client, TRANSACTION_BYTES_MAX);
     let mut spans = vec![own];
-    for partition in partitions {
-        if partition == spans[0].partition {
-            continue;
-        }
-        match matching_span(scanner, &partition, &spans[0]).await {
+    for (partition, producer) in partitions {
+        match span::matching(&mut scanner, &spans[0], &partition, producer).await {
+            Ok(found) => spans.extend(found),
             Err(BrowseError::Denied) => {}
-            found => spans.extend(found?),
+            Err(_) => is_incomplete = true,
+        }
+        if scanner.is_exhausted() {
+            is_incomplete = true;
+            break;
         }
     }
-    let began_ms = spans.iter().map(|span| span.first.base_timestamp).min().unwrap_or(now_ms);
-    Ok(html! {
+    let began_ms = spans.iter().map(|span| span.first.base_timestamp).min();
+    let began_ms = began_ms.filter(|_| spans.iter().all(|span| span.has_first));
+    html! {
         p {
             @if let Some(id) = transactional_id { "Transactional id " strong { bdi { (display_name(&id)) } } ". " }
             "Producer " (producer_id) ", epoch " (producer_epoch) ". "
-            @match spans[0].marker {
-                Some((marker, decision)) => {
+            @match (outcome, spans[0].end) {
+                (Some(decision), end) => {
                     strong { @if decision == TxnDecision::Commit { "Committed" } @else { "Aborted" } }
-                    " at " (timestamp(marker.max_timestamp, now_ms)) ", "
-                    (number(marker.max_timestamp.saturating_sub(began_ms))) " ms after the timestamp of its first record."
+                    @if let SpanEnd::Marker(marker, _) = end {
+                        " at " (record_timestamp(marker.max_timestamp))
+                        @let duration_ms = began_ms.map(|ms| marker.max_timestamp.saturating_sub(ms));
+                        @if let Some(ms @ 0..=PLAUSIBLE_DURATION_MS) = duration_ms {
+                            ", " (number(ms)) " ms after the timestamp of its first record"
+                        }
+                    }
+                    "."
                 }
-                None => { strong { "No marker was found." } " Its first record is from " (timestamp(began_ms, now_ms)) "." }
+                (None, SpanEnd::Open) => strong { "The transaction is still open." },
+                (None, _) => { strong { "The outcome is unknown," } " because the page has stopped reading before the marker." }
             }
         }
         (table("Partitions of the transaction", &html! {
             thead { tr { th scope="col" { "Partition" } @for name in ["Records", "First offset", "Marker"] { th.number scope="col" { (name) } } } }
             tbody { @for span in &spans { tr {
                 th scope="row" { (span.partition) }
-                td.number { (number(span.records)) }
-                td.number { a href=(records_url("/records", &span.partition, span.first.base_offset)) { (number(span.first.base_offset)) } }
-                td.number { @if let Some((marker, _)) = span.marker { (number(marker.base_offset)) } @else { "none" } }
+                td.number { (span.records) }
+                td.number {
+                    @if !span.has_first { "≤ " }
+                    a href=(records_url(records::PATH, &span.partition, span.first.base_offset)) { (number(span.first.base_offset)) }
+                }
+                td.number { @match span.end {
+                    SpanEnd::Marker(marker, _) => (number(marker.base_offset)),
+                    SpanEnd::Open => "none yet",
+                    SpanEnd::NotRead => "unknown",
+                } }
             } } }
         }))
         p.quiet {
-            "This covers " (number(WINDOW)) " offsets around the transaction in the partitions that you may read. "
-            "Below transaction version 2, the other partitions are inferred from the times of their markers, and may be wrong."
-            @if let Some(failure) = failure { strong { " The partitions of other brokers are missing, because " (failure) "." } }
-            @if scanner.is_exhausted() { strong { " The search stopped at its size limit." } }
+            "The other partitions are those that you may read, and in which a marker was found near the same time. "
+            "Below transaction version 2, the match may be wrong."
+            @if let Some(failure) = failure { strong { " Partitions may be missing, because " (failure) "." } }
+            @if is_incomplete { strong { " Partitions may be missing, because the page could not read all of them." } }
         }
-    })
-}
-
-/// Finds the part of a transaction that is in another partition.
-async fn matching_span(
-    scanner: &mut Scanner<'_>,
-    partition: &TopicPartition,
-    own: &Span,
-) -> Result<Option<Span>, BrowseError> {
-    let time = own.marker.map_or(own.last, |(marker, _)| marker).max_timestamp;
-    let at = browse::offset_at(scanner.client, partition, time.max(0)).await?;
-    let spans = spans_near(
-        scanner,
-        partition,
-        own.first.producer_id,
-        if at < 0 { Offset::MAX } else { at },
-    )
-    .await?;
-    let is_cluster = scanner.client.cluster().await?.is_some();
-    let distance = |span: &Span| match (span.marker, own.marker) {
-        _ if span.first.producer_epoch != own.first.producer_epoch => None,
-        (None, None) => Some(0),
-        (Some((marker, decision)), Some((own_marker, own_decision))) => {
-            let is_same_end =
-                decision == own_decision && marker.producer_epoch == own_marker.producer_epoch;
-            // Only one transaction ends an epoch.
-            let has_own_epoch = marker.producer_epoch != own.first.producer_epoch;
-            // Records may carry event times, but the markers of a transaction are written together.
-            let distance_ms = marker.max_timestamp.abs_diff(time);
-            // A producer has one transaction at a time.
-            let overlaps =
-                span.last.max_timestamp <= time && own.last.max_timestamp <= marker.max_timestamp;
-            let spread_ms =
-                if is_cluster && overlaps { CLUSTER_MARKER_SPREAD_MS } else { MARKER_SPREAD_MS };
-            (is_same_end && (has_own_epoch || distance_ms <= spread_ms)).then_some(distance_ms)
-        }
-        _ => None,
-    };
-    Ok(spans.into_iter().filter(|span| distance(span).is_some()).min_by_key(distance))
-}
-
-/// Returns the transactions of a producer near an offset.
-async fn spans_near(
-    scanner: &mut Scanner<'_>,
-    partition: &TopicPartition,
-    producer_id: i64,
-    at: Offset,
-) -> Result<Vec<Span>, BrowseError> {
-    let log = browse::offsets(scanner.client, partition).await?;
-    let at = at.min(log.end);
-    let mut spans: Vec<Span> = Vec::new();
-    let window = (at - WINDOW).max(log.start)..(at + WINDOW).min(log.end);
-    let scanned = scanner.batches(partition, window, |batch| {
-        let header = *batch.header();
-        if header.producer_id != producer_id || !header.is_transactional() {
-            return;
-        }
-        let records = i64::from(header.record_count);
-        match (spans.last_mut().filter(|span| span.marker.is_none()), header.is_control()) {
-            (Some(span), true) => {
-                span.marker = batch::parse_marker(batch).map(|(decision, _)| (header, decision));
-            }
-            (Some(span), false) => {
-                span.last = header;
-                span.records += records;
-            }
-            (None, false) => spans.push(Span {
-                partition: partition.clone(),
-                first: header,
-                last: header,
-                records,
-                marker: None,
-            }),
-            (None, true) => {}
-        }
-    });
-    scanned.await?;
-    Ok(spans)
+    }
 }

@@ -14,7 +14,7 @@ pub(super) fn section(context: &PageContext<'_>, broker: &WholeBroker<'_>) -> Ma
     let is_full = |usage: &StateUsage| usage.bytes >= usage.bytes_max;
     html! {
         section.bad[memory.kinds.iter().any(is_full)] aria-labelledby="state" {
-            h2 id="state" { "Memory for client state" }
+            h2 id="state" { "Memory for client state on this broker" }
             @for usage in &memory.kinds {
                 p {
                     strong { (title(usage.kind)) ": " (number(usage.count as u64)) } ", in "

@@ -72,6 +72,12 @@ fn denials_and_failed_authentications_are_logged_and_counted() {
 }
 
 #[test]
+fn metric_has_the_version_of_the_broker() {
+    let sample = format!("\nverdict_build_info{{version=\"{}\"}} 1\n", env!("CARGO_PKG_VERSION"));
+    await_page(&Broker::start(&[]), "/metrics", None, &[&sample]);
+}
+
+#[test]
 fn newline_in_a_transactional_id_does_not_start_a_log_line() {
     let broker = Broker::start(&[]);
     broker.run("topic create orders");

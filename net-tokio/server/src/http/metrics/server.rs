@@ -1,4 +1,4 @@
-//! Metrics for fsync latency, thread utilization and connections.
+//! Metrics for the version, fsync latency, thread utilization and connections.
 
 use super::requests::write_summary;
 use crate::http::exposition::MetricsWriter;
@@ -6,6 +6,9 @@ use crate::http::one_minute_rates::MinuteRates;
 use crate::metrics::ServerMetrics;
 
 pub(super) fn write(out: &mut MetricsWriter, metrics: &ServerMetrics, rates: &MinuteRates) {
+    let name = "verdict_build_info";
+    out.family(name, "gauge", "Always 1. The label `version` is the release of the broker.");
+    out.sample(name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
     let syncs = metrics.syncs.summary();
     let name = "kafka_log_logflushstats_logflushrateandtimems";
     out.family(name, "summary", "Latency of file syncs, in ms.");

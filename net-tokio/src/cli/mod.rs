@@ -27,7 +27,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-use self::admin::{acl, broker, compare, group, mirror, topic, txn, user};
+use self::admin::{acl, broker, compare, config, group, mirror, quota, topic, txn, user};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing::Level;
@@ -90,6 +90,8 @@ subcommands! {
     Txn(txn): "List, describe and abort transactions, and find hanging ones",
     Acl(acl): "Create, list and delete ACLs",
     User(user): "Create, list and delete SCRAM users",
+    Quota(quota): "List, set and delete client quotas",
+    Config(config): "List, set and delete dynamic broker configs",
     Broker(broker): "List, drain and resume the brokers of a cluster",
     Import(import): "Create a data directory from the log directories of a stopped Kafka cluster",
     Mirror(mirror): "Copy a running Kafka cluster into a data directory, preserving offsets and groups",

@@ -3,20 +3,15 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kacrab_protocol::generated::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use kacrab_protocol::generated::{
-    DescribeLogDirsRequestData, IncrementalAlterConfigsRequestData, MetadataRequestData,
-};
+use kacrab_protocol::generated::{DescribeLogDirsRequestData, MetadataRequestData};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cluster::{Cluster, Target, call, check};
+use super::config_resource::ConfigResource;
 use super::output::{Report, Table, row};
-use super::{CommonOptions, failure, text};
+use super::{CommonOptions, failure};
 use crate::cli::CliError;
 
-const BROKER_RESOURCE: i8 = 4;
 const DRAIN_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -53,23 +48,9 @@ pub(in crate::cli) fn run(Options { command, common }: Options) -> Result<(), Cl
 }
 
 async fn cordon(cluster: &mut Cluster, broker: i32, is_cordoned: bool) -> Result<Table, CliError> {
-    if !cluster.brokers().contains(&broker) {
-        return Err(failure(format_args!("broker {broker} is not running")));
-    }
     // Unlike a deletion, the empty value also overrides the properties file.
-    let config = AlterableConfig::default()
-        .with_name(text("cordoned.log.dirs"))
-        .with_value(Some(text(if is_cordoned { "*" } else { "" })));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER_RESOURCE)
-        .with_resource_name(text(&broker.to_string()))
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-    for result in
-        call!(cluster, Target::Broker(broker), IncrementalAlterConfigs 1, request).responses
-    {
-        check(format_args!("broker {broker}"), result.error_code, result.error_message.as_ref())?;
-    }
+    let change = ("cordoned.log.dirs", Some(if is_cordoned { "*" } else { "" }));
+    ConfigResource::Broker(broker).alter(cluster, &[change]).await?;
     let mut table = Table::new(&["broker", "drained"]);
     row!(table, broker, is_cordoned);
     Ok(table)

@@ -3,13 +3,8 @@
 use clap::{ArgGroup, Args, Subcommand};
 use kacrab_protocol::generated::create_partitions_request::CreatePartitionsTopic;
 use kacrab_protocol::generated::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kacrab_protocol::generated::describe_configs_request::DescribeConfigsResource;
-use kacrab_protocol::generated::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use kacrab_protocol::generated::{
-    CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData,
-    DescribeConfigsRequestData, ErrorCode, IncrementalAlterConfigsRequestData,
+    CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData, ErrorCode,
 };
 use kacrab_protocol::generated::{
     DeleteRecordsPartition, DeleteRecordsRequestData, DeleteRecordsTopic,
@@ -18,14 +13,13 @@ use verdict_client::consumer::IsolationLevel;
 use verdict_core::types::{Offset, TopicPartition};
 
 use super::cluster::{Cluster, Target, call, check, name, partitions_of};
+use super::config_resource::ConfigResource;
 use super::offsets::Position;
 use super::offsets::{EARLIEST, LATEST};
 use super::output::{Report, Table, row};
 use super::{CommonOptions, consume, key_value, names_or_stdin, produce, text};
 use crate::cli::CliError;
 
-/// The `ConfigResource.Type` of a topic.
-const TOPIC_RESOURCE: i8 = 2;
 /// The time for which the controller may wait for a change to be durable.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
@@ -229,7 +223,7 @@ async fn describe(
             );
         }
     }
-    let configs = describe_configs(cluster, &topic, all_configs, &mut report).await?;
+    let configs = describe_configs(cluster, &topic, all_configs, &mut report).await;
     report.tables = vec![("partitions", table), ("configs", configs)];
     Ok(report)
 }
@@ -239,60 +233,32 @@ async fn describe_configs(
     topic: &str,
     all_configs: bool,
     report: &mut Report,
-) -> Result<Table, CliError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
+) -> Table {
+    let described = ConfigResource::Topic(topic).describe(cluster).await.unwrap_or_else(|error| {
+        report.errors.push(error.message);
+        Vec::new()
+    });
     let mut configs = Table::new(&["config", "value", "source"]);
-    for result in call!(cluster, Target::Controller, DescribeConfigs 4, request).results {
-        let checked = check(format_args!("configs of topic {topic}"), result.error_code, None);
-        report.errors.extend(checked.err().map(|error| error.message));
-        for config in
-            result.configs.iter().filter(|config| all_configs || config.config_source == 1)
-        {
-            let source = match config.config_source {
-                1 => "topic",
-                5 => "default",
-                _ => "broker",
-            };
-            row!(
-                configs,
-                config.name.as_str(),
-                config.value.as_ref().map(ToString::to_string),
-                source
-            );
-        }
+    for config in described.iter().filter(|config| all_configs || config.config_source == 1) {
+        let source = match config.config_source {
+            1 => "topic",
+            5 => "default",
+            _ => "broker",
+        };
+        row!(configs, config.name.as_str(), config.value.as_ref().map(ToString::to_string), source);
     }
-    Ok(configs.sorted())
+    configs.sorted()
 }
 
 async fn alter(cluster: &mut Cluster, options: &AlterOptions) -> Result<Report, CliError> {
     let (topic, subject) = (&options.topic, format!("topic {}", options.topic));
     let mut table = Table::new(&["topic", "setting", "value"]);
     let mut errors = Vec::new();
-    let sets = options.config.iter().map(|(name, value)| (name, Some(value)));
+    let sets = options.config.iter().map(|(name, value)| (&**name, Some(&**value)));
     let changes: Vec<_> =
-        sets.chain(options.delete_config.iter().map(|name| (name, None))).collect();
+        sets.chain(options.delete_config.iter().map(|name| (&**name, None))).collect();
     if !changes.is_empty() {
-        // The operation is 0 for SET and 1 for DELETE.
-        let config = |(name, value): &(&String, Option<&String>)| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(value.is_none().into())
-                .with_value(value.map(|it| text(it)))
-        };
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(topic))
-            .with_configs(changes.iter().map(config).collect());
-        let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-        for result in
-            call!(cluster, Target::Controller, IncrementalAlterConfigs 1, request).responses
-        {
-            check(&subject, result.error_code, result.error_message.as_ref())?;
-        }
+        ConfigResource::Topic(topic).alter(cluster, &changes).await?;
         changes.iter().for_each(|(name, value)| row!(table, topic, name, value));
     }
     if let Some(count) = options.partitions {
@@ -393,22 +359,17 @@ fn deletion_request(partition: &TopicPartition, offset: Offset) -> DeleteRecords
 }
 
 /// Names the config that forbids DeleteRecords, if the user may read it.
-async fn forbidding_config(cluster: &mut Cluster, topic: &str) -> Result<String, CliError> {
+async fn forbidding_config(cluster: &mut Cluster, topic: &str) -> String {
     let keys = ["verdict.deletion.protection", "cleanup.policy"];
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(Some(keys.map(text).into()));
-    let request = DescribeConfigsRequestData::default().with_resources(vec![resource]);
-    let response = call!(cluster, Target::Controller, DescribeConfigs 4, request);
-    for config in response.results.iter().flat_map(|result| &result.configs) {
+    for config in ConfigResource::Topic(topic).describe(cluster).await.unwrap_or_default() {
         if let Some(value) = &config.value
+            && keys.contains(&config.name.as_str())
             && matches!(value.as_str(), "true" | "compact")
         {
-            return Ok(format!("{}={value}", config.name));
+            return format!("{}={value}", config.name);
         }
     }
-    Ok("a config that forbids the deletion of records".to_owned())
+    "a config that forbids the deletion of records".to_owned()
 }
 
 /// Fails if the broker would reject DeleteRecords. It checks the permission and the topic's configs before
@@ -423,7 +384,7 @@ async fn check_deletion_policy(
     let topic = &partition.topic;
     for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
         if result.error_code == ErrorCode::PolicyViolation.code() {
-            let cause = forbidding_config(cluster, topic.as_str()).await?;
+            let cause = forbidding_config(cluster, topic.as_str()).await;
             return Err(super::failure(format_args!(
                 "topic {topic} has {cause}, so this would fail with POLICY_VIOLATION"
             )));

@@ -1,11 +1,13 @@
 //! Tests the `verdict` binary as an operator uses it: configured by environment variables, driven by
 //! its own commands, and observed through its log and HTTP endpoint.
 
+mod broker_configs;
 mod commands;
 mod console_access;
 mod failover;
 mod memory;
 mod monitoring;
+mod quotas;
 mod unenforced_acls;
 
 use std::fs::{self, File};
@@ -81,6 +83,21 @@ impl Broker {
         broker
     }
 
+    /// Starts a cluster whose brokers know each other. A killed broker stays in its metadata.
+    fn three_in(bucket: &tempfile::TempDir) -> [Self; 3] {
+        let brokers = ["1", "2", "3"].map(|id| {
+            Self::start(&[
+                ("KAFKA_NODE_ID", id),
+                ("KAFKA_VERDICT_BUCKET", bucket.path().to_str().unwrap()),
+                ("KAFKA_VERDICT_LEASE_MS", "3600000"),
+            ])
+        });
+        crate::support::wait_until("each broker lists all three", || {
+            brokers.iter().all(|broker| broker.run("broker list --output names") == "1\n2\n3\n")
+        });
+        brokers
+    }
+
     fn log_in(&mut self, mechanism: &str, user: &str, password: &str) {
         let module = match mechanism {
             "PLAIN" => PLAIN_MODULE,
@@ -138,6 +155,19 @@ impl Broker {
         let outcome = self.try_run(line, "");
         assert_eq!(outcome.code, Some(1), "{line}: {outcome:?}");
         outcome.stderr
+    }
+
+    /// Runs a command whose arguments must be rejected, and returns its error message.
+    fn usage_error_of(&self, line: &str) -> String {
+        let outcome = self.try_run(line, "");
+        assert_eq!(outcome.code, Some(2), "{line}: {outcome:?}");
+        outcome.stderr
+    }
+
+    /// Runs a command that prints a table, and returns its rows with one space between the cells.
+    fn rows(&self, line: &str) -> Vec<String> {
+        let row = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
+        self.run(line).lines().skip(1).map(row).collect()
     }
 
     /// Creates the topic `orders` with a committed, an aborted and a pending record, in this order.

@@ -32,6 +32,12 @@ def read(broker: str, topic: str, config: Config | None = None) -> list[str]:
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=60).stdout.splitlines()
 
 
+def commit_first_record(broker: str, topic: str, group: str, config: Config | None = None) -> None:
+    """Reads one record as a member of a group, which commits its offset when it leaves."""
+    command = [*kcat(broker, {**(config or {}), "auto.offset.reset": "earliest"}), "-q", "-c", "1", "-G", group, topic]
+    subprocess.run(command, stdout=subprocess.DEVNULL, check=True, timeout=60)
+
+
 def metadata(broker: str, config: Config | None = None) -> Any:
     """Returns the brokers and topics, in kcat's JSON format."""
     command = [*kcat(broker, config), "-L", "-J"]

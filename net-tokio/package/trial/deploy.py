@@ -18,13 +18,14 @@ from typing import Any
 
 import kubernetes_validate
 import yaml  # type: ignore[import-untyped, unused-ignore]
-from alerts import check_alerts_fire, missing_metrics
-from client import Config, kcat, metadata, read, write, write_error
+from alerts import check_alerts_fire, check_backup_alerts_fire, missing_metrics
+from client import Config, commit_first_record, kcat, metadata, read, write, write_error
 from container import HTTP_PORT, Container, Image, Network, http_get, run, sandbox, wait_until
 from upgrades import check_upgrades
 
 REPOSITORY = Path(__file__).parents[3]
 CHART = REPOSITORY / "deploy/helm/verdict"
+BACKUP_ALERTS = REPOSITORY / "docs/manual/examples/backup-alerts.yaml"
 NAMESPACE = "shop"
 # The oldest version that the chart supports.
 KUBERNETES = "1.28"
@@ -289,6 +290,8 @@ def check_chart_cluster(image: Image, network: Network, work: Path, s3_credentia
     [rules] = release.all("PrometheusRule")
     check_alerts_fire(rules["spec"], NAMESPACE, release.scrape_job(), work)
     print("ok each alert fires only for an unhealthy broker of its release")
+    check_backup_alerts_fire(yaml.safe_load(BACKUP_ALERTS.read_text()), work)
+    print("ok the manual's alerts fire only for an old or unknown backup")
 
     passwords = {"admin": "secret 1", "shop": "secret 2"}
     secrets = {
@@ -310,6 +313,9 @@ def check_chart_cluster(image: Image, network: Network, work: Path, s3_credentia
             assert expected in error, error
         print("ok the chart's cluster enforces TLS, SASL and ACLs, and keeps records across a rolling restart")
 
+        # A committed offset makes the brokers export the lag.
+        write(addresses[0], "shipments", "shipment\n", admin)
+        commit_first_record(addresses[0], "shipments", "shipping", admin)
         # An open transaction makes the brokers export the metrics about blocked consumers.
         command = [*kcat(addresses[0], {**admin, "transactional.id": "payments"}), "-P", "-q", "-t", "payments"]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as producer:

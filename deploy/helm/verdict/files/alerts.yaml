@@ -94,6 +94,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A transaction that has been idle for 15 minutes blocks read_committed consumers of {{ $labels.topic }}.
+      # The lag of a healthy group also grows with its traffic, so the group must be five minutes behind as well:
+      # its committed offset is below the end offset of five minutes ago. The minimum excludes transaction markers.
+      # Dropping the pod keeps a partition's history when its group moves to another coordinator.
+      - alert: VerdictConsumerLagGrowing
+        expr: >-
+          max by (namespace, job, consumergroup, topic) (
+          max without (pod, instance) (kafka_consumergroup_lag{$SELECTOR} > 100)
+          > max without (pod, instance) (kafka_consumergroup_lag{$SELECTOR} offset 10m)
+          and max without (pod, instance) (kafka_consumergroup_current_offset{$SELECTOR})
+          < max without (pod, instance) (kafka_consumergroup_current_offset{$SELECTOR} offset 5m
+          + kafka_consumergroup_lag{$SELECTOR} offset 5m))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The group {{ $labels.consumergroup }} is more than 5 minutes behind in {{ $labels.topic }}, and its lag keeps growing.
       - alert: VerdictUnreadRecordsDeleted
         expr: verdict_unread_deleted_offsets{$SELECTOR} > 0
         for: 5m

@@ -8,6 +8,7 @@ mod failover;
 mod memory;
 mod monitoring;
 mod quotas;
+mod scheduled_backup;
 mod unenforced_acls;
 
 use std::fs::{self, File};

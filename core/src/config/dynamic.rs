@@ -185,6 +185,13 @@ pub(crate) fn check_value(name: &str, value: &str) -> Result<(), String> {
         ));
     }
     let general = strip_listener_prefix(name).unwrap_or(name);
+    // In a file, an empty number means "not set". Here it would silently replace a retention, for example.
+    let is_number = |it: &super::PropertyDef| {
+        it.name == general && matches!(it.kind, "short" | "int" | "long" | "double")
+    };
+    if value.trim().is_empty() && super::PROPERTIES.iter().any(is_number) {
+        return Err(alloc::format!("Invalid value {value} for configuration {name}: Not a number"));
+    }
     let other = find_describe_only(name);
     if other.is_none() && general != name {
         // A property that exists both per listener and broker-wide.
@@ -276,6 +283,14 @@ mod tests {
         ] {
             assert_eq!(check_value(name, value).is_ok(), is_match, "{name}={value}");
         }
+    }
+
+    #[test]
+    fn empty_value_is_not_a_number() {
+        for name in ["log.retention.ms", "log.roll.ms", "max.connections"] {
+            assert!(check_value(name, " ").is_err(), "{name}");
+        }
+        assert_eq!(check_value("log.cleanup.policy", ""), Ok(()));
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! The `verdict config` subcommand.
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args, Subcommand};
 use kacrab_protocol::generated::describe_configs_response::DescribeConfigsResourceResult;
+use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::config_resource::ConfigResource;
@@ -9,6 +12,8 @@ use super::output::{Report, Table, row};
 use super::{CommonOptions, key_value, names_or_stdin, usage_error};
 use crate::cli::CliError;
 
+/// `--timeout` limits retries, and may be too short for one request to a busy broker.
+const DESCRIBE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const CHANGE_COLUMNS: &[&str] = &["config", "broker", "result"];
 
 #[derive(Debug, Args)]
@@ -157,10 +162,21 @@ async fn list(cluster: &mut Cluster, scope: &Scope, all: bool) -> Result<Report,
     let mut errors = Vec::new();
     for resource in resources {
         // A broker that does not respond must not hide the others.
-        let configs = resource.describe(cluster).await.unwrap_or_else(|error| {
-            errors.push(error.message);
-            Vec::new()
-        });
+        let configs =
+            match timeout(cluster.timeout.max(DESCRIBE_TIMEOUT_MIN), resource.describe(cluster))
+                .await
+            {
+                Ok(Ok(configs)) => configs,
+                Ok(Err(error)) => {
+                    errors.push(error.message);
+                    continue;
+                }
+                Err(_) => {
+                    cluster.disconnect();
+                    errors.push(format!("{resource} did not respond within the timeout"));
+                    continue;
+                }
+            };
         for config in configs {
             let source = Source::of(&config);
             let is_inherited = scope.broker.is_some() && source == Source::Cluster;

@@ -137,7 +137,11 @@ class Jobs:
 
     def run_all(self) -> None:
         # A group counts as stalled after a minute, in which the other jobs run.
-        with stopped_consumer(self.broker, "stuck") as member:
+        with stopped_consumer(self.broker, "stuck") as member, stopped_consumer(self.broker, "done") as finished:
+            # This group has only aborted records left, and a lag in a topic that it has given up.
+            self.broker.run("topic produce done --transaction abort", b"v\n" * 100)
+            finished.commit(offsets=[TopicPartition("done", 0, 100), TopicPartition("stuck", 0, 1)], asynchronous=False)
+            committed_at = time.monotonic()
             for name in vars(Jobs):
                 if name.startswith("job_"):
                     getattr(self, name)()
@@ -147,10 +151,12 @@ class Jobs:
                 # A repeated commit is no progress.
                 member.commit(offsets=[TopicPartition("stuck", 0, 50)], asynchronous=False)
                 time.sleep(1)
-                return "stuckIt has active members, and records to read. Stalled in 1" in self.console.open("/")
+                return "stuckIt has active members. Stalled in 1" in self.console.open("/")
 
             wait_until("the group is shown as stalled", is_stalled)
             assert re.search(r"not advanced for \d+ min", self.console.open("/group?name=stuck"))
+            time.sleep(max(0, committed_at + 62 - time.monotonic()))
+            assert "stalled" not in self.console.wait_for("/group?name=done", "Total lag: 99.", "no member").lower()
             member.commit(offsets=[TopicPartition("stuck", 0, 51)], asynchronous=False)
             assert "Stalled" not in self.console.wait_for("/group?name=stuck", "Total lag: 49.")
 
@@ -215,6 +221,11 @@ class Tests:
             brokers[2].signal(signal.SIGCONT)
             console.click("Continue the search")
             assert_contains(console.text(), "Searched 300 of 300 offsets", "The search is complete.")
+
+    def test_drained_broker_is_no_alarm(self) -> None:
+        with self.cluster(str(self.work / "bucket")) as (console, brokers):
+            brokers[0].run("broker drain 2")
+            assert "attention" not in console.wait_for("/brokers", "drained")
 
     def departures(self, bucket: str, environment: Mapping[str, str] | None = None) -> None:
         with self.cluster(bucket, environment=environment) as (console, brokers):

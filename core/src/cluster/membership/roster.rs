@@ -38,6 +38,8 @@ pub struct Departure {
     pub wall_ms: i64,
     /// Whether the broker recorded its own end. One that joins again may also do that after a fault.
     pub is_clean: bool,
+    /// The number of its departures with less than a day between them, including this one.
+    pub count: u32,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -84,12 +86,11 @@ impl Membership {
             let MetadataEntry::End { incarnation, .. } = entry else { continue };
             let Some(node) = state.node_of(*incarnation) else { continue };
             let broker = &state.members()[&node];
-            let departure = Departure { wall_ms, is_clean: is_own_end };
-            let known = KnownBroker {
-                is_member: false,
-                departure: Some(departure),
-                ..self.roster.describe(broker)
-            };
+            let member = self.roster.describe(broker);
+            let earlier = member.departure.filter(|it| is_recent(*it, wall_ms));
+            let count = earlier.map_or(1, |it| it.count.saturating_add(1));
+            let departure = Some(Departure { wall_ms, is_clean: is_own_end, count });
+            let known = KnownBroker { is_member: false, departure, ..member };
             let Roster { releases, departed } = &mut self.roster;
             releases.remove(&node);
             departed.retain(|_, it| it.departure.is_some_and(|it| is_recent(it, wall_ms)));

@@ -107,15 +107,12 @@ fn lag_is_unknown_while_another_broker_does_not_respond() {
     }
     one.wait_for_page("/", "No lag");
     other.process.signal(Signal::STOP).unwrap();
-    wait_until("the page covers only one broker", || {
+    wait_until("the page names the silent broker", || {
         let page = http::get(&one.console, "/groups").body;
-        page.contains("covers only this broker") && page.contains("unknown")
+        page.contains("broker 2 did not respond") && page.contains("groups may be missing")
     });
     let topic = http::get(&one.console, "/topic?name=other").body;
-    assert!(
-        topic.contains("Consumer groups") && !topic.contains("No group has committed"),
-        "{topic}"
-    );
+    assert!(topic.contains("Consumer groups") && !topic.contains("No group has"), "{topic}");
     for group in ["a", "b"] {
         let page = http::get(&one.console, &format!("/group?name={group}")).body;
         assert!(!page.contains("does not exist") && !page.contains("has no assigned"), "{page}");

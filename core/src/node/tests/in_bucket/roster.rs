@@ -41,3 +41,14 @@ fn departure_is_forgotten_after_a_day() {
     cluster.pass_ms(2_000);
     assert_eq!(known_to(&mut cluster, 1), [(1, true, None), (2, true, None)]);
 }
+
+#[test]
+fn quick_restarts_after_crashes_are_counted() {
+    let mut cluster = TestCluster::start(&[1, 2]);
+    for _ in 0..3 {
+        cluster.restart(2);
+        cluster.pass_ms(3_000);
+    }
+    let departure = cluster.broker(1).inner.view().known_brokers()[1].departure.unwrap();
+    assert_eq!((departure.count, departure.is_clean), (3, false));
+}

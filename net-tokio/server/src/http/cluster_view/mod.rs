@@ -84,7 +84,7 @@ pub(super) async fn capture(
         let led = client.led_by(node);
         let mut coordinated = led.iter().filter(|it| it.topic.is_internal());
         has_coordinators &= coordinated.all(|it| !has_failed && served.contains_key(it));
-        knows_blocked &= !has_failed || led.is_empty();
+        knows_blocked &= led.iter().all(|it| !has_failed && served.contains_key(it));
         update_ends(metrics.group_figures.iter_mut().flat_map(|it| &mut it.offsets), &served);
     }
     metrics.transactions.order_by_key(|open| open.start_ms);

@@ -44,9 +44,10 @@ impl Broker {
             (_, Some(ProbeResult::Failed(ClusterError::Unreachable(_, reason)))) => {
                 BrokerState::NotResponding(reason.clone())
             }
-            _ if known.is_isolated => BrokerState::Isolated,
+            // The metadata also marks a drained broker as isolated.
             (_, Some(ProbeResult::Responded { is_drained: true })) => BrokerState::Drained,
-            (_, Some(ProbeResult::Responded { is_drained: false })) => BrokerState::Running,
+            (_, Some(ProbeResult::Responded { .. })) if known.is_isolated => BrokerState::Isolated,
+            (_, Some(ProbeResult::Responded { .. })) => BrokerState::Running,
             (_, Some(ProbeResult::Failed(_)) | None) => BrokerState::Unknown,
         };
         Self { is_own: known.registration.id == own_id, known, state }
@@ -92,6 +93,7 @@ impl Broker {
             html! {
                 "at " (timestamp(departure.wall_ms, now_ms)) ", "
                 (duration(now_ms.saturating_sub(departure.wall_ms))) " ago"
+                @if departure.count > 1 { " (it has left " (departure.count) " times)" }
             }
         };
         Some(match (&self.state, self.known.departure) {
@@ -100,7 +102,7 @@ impl Broker {
                  What it holds is unknown until it responds or other brokers take over its partitions."
             },
             (BrokerState::Isolated, _) => html! {
-                strong { "Broker " (id) " is isolated:" } " a fault keeps it from leading partitions. Its own console names the fault."
+                strong { "Broker " (id) " is isolated:" } " it gets no partitions. Unless it has just been resumed, its own console and its log name the fault."
             },
             (BrokerState::Left(departure), _) if departure.is_clean => html! {
                 "Broker " (id) " stopped cleanly " (when(*departure)) ", and has not returned."
@@ -110,7 +112,11 @@ impl Broker {
                 ". It may have crashed, been paused or lost the bucket."
             },
             (_, departure) => {
-                html! { "Broker " (id) " left the cluster " (when(departure?)) ", and has joined again." }
+                let departure = departure?;
+                html! {
+                    "Broker " (id) " left the cluster " @if !departure.is_clean { "without a clean stop " }
+                    (when(departure)) ", and has joined again."
+                }
             }
         })
     }
@@ -166,7 +172,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Page {
                 @let KnownBroker { registration, rack, release, is_member, .. } = &broker.known;
                 th scope="row" {
                     (broker.id()) @if broker.is_own { " (this broker)" }
-                    div.why { (display_name(&registration.host)) ":" (registration.port) }
+                    div.why.address { (display_name(&registration.host)) ":" (registration.port) }
                 }
                 td.bad[broker.is_alarming()] { @match &broker.state {
                     BrokerState::Running => "running",

@@ -202,5 +202,5 @@ async fn read_lag_details(
     let may_read = |topic: &TopicName| {
         visitor.permissions.may(Operation::Read, AclResource::topic(topic.as_str()))
     };
-    details.read_ages(&client, metrics, may_read, now_ms).await;
+    details.read_next_records(&client, metrics, may_read, now_ms).await;
 }

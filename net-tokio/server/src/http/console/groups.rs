@@ -8,13 +8,12 @@ use super::Page;
 use super::context::PageContext;
 use super::format::{count, display_name, duration, number};
 use super::known::Listing;
+use super::lag::RECENT_COMMIT_MS;
 use super::layout::{self, pagination, search_form, sort_header};
 use super::model::{Group, GroupActivity, Model};
 use super::query::detail_url;
 
 const PATH: &str = "/groups";
-/// Twice the default interval of automatic commits.
-const RECENT_COMMIT_MS: i64 = 10_000;
 
 /// Returns the stalled groups, and then the others in descending order of lag.
 pub(super) fn by_lag(model: &Model) -> Listing<Group<'_>> {
@@ -70,10 +69,12 @@ pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup
             "Rebalancing (" (state) ")"
         } @else if super::applications::keeps_rebalancing(context, &group.view.id) {
             "Rebalancing frequently"
+        } @else if group.lags_only_where_unassigned() {
+            "Its lag is in partitions that no member reads"
         } @else if matches!(activity, GroupActivity::Unchanged { .. }) && unchanged_ms.is_none() {
             "Consuming"
         } @else {
-            "It has active members, and records to read"
+            "It has active members"
         }
         @if let GroupActivity::Stalled { partitions: stalled, ms } = activity {
             ". " strong { "Stalled" } " in " (partitions(stalled))

@@ -1,15 +1,15 @@
-//! Asks the leaders what a committed offset alone does not show: how many records are left, and whether they
+//! Reads from the logs what a committed offset alone does not show: how many records are left, and whether they
 //! have been waiting.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use verdict_client::records::RecordStatus;
+use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_collections::{ChunkMap, ChunkSet};
-use verdict_core::node::BrokerMetrics;
+use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicName, TopicPartition};
 
-use super::leader_requests;
 use super::scanner::{PAGE_BYTES_MAX, Scanner};
 use crate::http::BootstrapInfo;
 use crate::http::local_client::LocalClient;
@@ -19,6 +19,8 @@ use crate::http::snapshot::lag_within_log;
 const EXACT_LAG_MAX: i64 = 20;
 /// Twice the default commit interval of Kafka Streams, which is the longest among the common clients.
 const STALL_MS: i64 = 60_000;
+/// Twice the default interval of automatic commits.
+pub(super) const RECENT_COMMIT_MS: i64 = 10_000;
 
 /// Renders a note if a group's lag may include offsets that no `read_committed` consumer receives.
 pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Markup {
@@ -34,16 +36,16 @@ pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Markup {
     }
 }
 
-/// The results of the requests to the leaders. They remain if the requests are cancelled.
+/// The results of the reads, by partition and committed offset. They remain if the reads are cancelled.
 #[derive(Default)]
 pub(super) struct LagDetails {
-    /// The number of records from a committed offset on, where the lag is small.
+    /// The number of records that are left, where it is known.
     records: ChunkMap<(TopicPartition, Offset), i64>,
-    /// The first offset of a partition that is younger than [`STALL_MS`].
-    recent_from: ChunkMap<TopicPartition, Offset>,
+    /// The timestamp of the next record, where an offset has not changed recently.
+    next_record_ms: ChunkMap<(TopicPartition, Offset), i64>,
 }
 
-/// The partitions in which the records after a group's offset have been waiting for [`STALL_MS`].
+/// The partitions in which the record after a group's offset has been waiting for [`STALL_MS`].
 #[derive(Default)]
 pub(super) struct StalledOffsets(ChunkMap<Arc<str>, ChunkSet<TopicPartition>>);
 
@@ -53,8 +55,25 @@ impl StalledOffsets {
     }
 }
 
-fn is_unchanged(since_ms: Option<i64>, now_ms: i64) -> bool {
-    since_ms.is_some_and(|since| now_ms.saturating_sub(since) >= STALL_MS)
+/// Returns the partitions that a member of a group reads.
+pub(super) fn assigned_partitions(group: &GroupMetrics) -> ChunkSet<TopicPartition> {
+    let topics = group.members.iter().flat_map(|member| &member.partitions);
+    topics
+        .flat_map(|(topic, all)| all.iter().map(|it| TopicPartition::new(topic.clone(), *it)))
+        .collect()
+}
+
+fn key_of(committed: &CommittedOffset) -> (TopicPartition, Offset) {
+    (committed.partition.clone(), committed.offset)
+}
+
+/// Returns the lag without the deleted offsets, if it is known.
+fn lag_of(metrics: &BrokerMetrics, committed: &CommittedOffset) -> Option<i64> {
+    lag_within_log(metrics, committed).filter(|_| committed.end >= 0).map(u64::cast_signed)
+}
+
+const fn is_skipped(entry: &LogEntry) -> bool {
+    matches!(entry.status, RecordStatus::Marker(_) | RecordStatus::Aborted)
 }
 
 impl LagDetails {
@@ -62,50 +81,68 @@ impl LagDetails {
     pub(super) async fn count_records(&mut self, client: &LocalClient, metrics: &BrokerMetrics) {
         let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
         for committed in metrics.group_figures.iter().flat_map(|group| &group.offsets) {
-            let lag = lag_within_log(metrics, committed).map_or(0, u64::cast_signed);
-            let key = (committed.partition.clone(), committed.offset);
-            if committed.end < 0
-                || !(1..=EXACT_LAG_MAX).contains(&lag)
-                || self.records.contains_key(&key)
-            {
+            let Some(lag @ 1..=EXACT_LAG_MAX) = lag_of(metrics, committed) else { continue };
+            if self.records.contains_key(&key_of(committed)) {
                 continue;
             }
             let mut records = 0;
             let offsets = committed.end - lag..committed.end;
             let scanned = scanner.entries(&committed.partition, offsets, |entry| {
-                let is_skipped =
-                    matches!(entry.status, RecordStatus::Marker(_) | RecordStatus::Aborted);
-                records += i64::from(!is_skipped);
+                records += i64::from(!is_skipped(&entry));
+                ControlFlow::Continue(())
             });
             if let Ok(next) = scanned.await {
-                self.records.insert(key, records + committed.end - next);
+                self.records.insert(key_of(committed), records + committed.end - next);
             }
         }
     }
 
-    /// Finds out how old the records after the unchanged offsets are. An idle group has such offsets too,
-    /// and a lag for a moment whenever a record arrives.
-    pub(super) async fn read_ages(
+    /// Reads the record after each assigned offset that has not changed recently. A consumer need not commit
+    /// past markers and aborted records, so there may be none.
+    pub(super) async fn read_next_records(
         &mut self,
         client: &LocalClient,
         metrics: &BrokerMetrics,
         may_read: impl Fn(&TopicName) -> bool,
         now_ms: i64,
     ) {
-        let active = metrics.group_figures.iter().filter(|it| it.group.members > 0);
-        for committed in active.flat_map(|group| &group.offsets) {
-            let partition = &committed.partition;
-            if committed.lag() > 0
-                && is_unchanged(committed.unchanged_since_ms, now_ms)
-                && !self.recent_from.contains_key(partition)
-                && may_read(&partition.topic)
-                && let Ok(offset) =
-                    leader_requests::offset_at(client, partition, now_ms - STALL_MS).await
-            {
-                self.recent_from
-                    .insert(partition.clone(), if offset < 0 { Offset::MAX } else { offset });
+        let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
+        for group in &metrics.group_figures {
+            let assigned = assigned_partitions(group);
+            for committed in group.offsets.iter().filter(|it| assigned.contains(&it.partition)) {
+                let Some(lag @ 1..) = lag_of(metrics, committed) else { continue };
+                let is_recent =
+                    committed.unchanged_since_ms.is_none_or(|it| it > now_ms - RECENT_COMMIT_MS);
+                let key = key_of(committed);
+                if is_recent
+                    || self.records.get(&key) == Some(&0)
+                    || !may_read(&committed.partition.topic)
+                {
+                    continue;
+                }
+                let offsets = committed.end - lag..committed.end;
+                let scanned = scanner.entries(&committed.partition, offsets, |entry| {
+                    if is_skipped(&entry) {
+                        return ControlFlow::Continue(());
+                    }
+                    self.next_record_ms.insert(key.clone(), entry.record.timestamp);
+                    ControlFlow::Break(())
+                });
+                if scanned.await == Ok(committed.end) {
+                    self.records.insert(key, 0);
+                }
             }
         }
+    }
+
+    /// An idle group also has an unchanged offset, and a lag for a moment whenever a record arrives.
+    fn is_stalled(&self, committed: &CommittedOffset, lag: i64, now_ms: i64) -> bool {
+        let record_ms = self.next_record_ms.get(&key_of(committed));
+        record_ms.zip(committed.unchanged_since_ms).is_some_and(|(&record_ms, since_ms)| {
+            // A record from long before the last progress belongs to a backlog, or is new and has an event time.
+            let may_be_new = record_ms < since_ms.saturating_sub(STALL_MS) && lag <= EXACT_LAG_MAX;
+            record_ms.max(since_ms) <= now_ms - STALL_MS && !may_be_new
+        })
     }
 
     /// Corrects the lags, and returns the stalled offsets.
@@ -113,27 +150,17 @@ impl LagDetails {
         let mut stalled = StalledOffsets::default();
         let mut groups = std::mem::take(&mut metrics.group_figures);
         for group in &mut groups {
-            for committed in group.offsets.iter_mut().filter(|it| it.end >= 0) {
-                let Some(lag) = lag_within_log(metrics, committed).map(u64::cast_signed) else {
-                    continue;
-                };
-                let records = self.records.get(&(committed.partition.clone(), committed.offset));
-                // A consumer need not commit past a marker, so one old offset proves nothing in a
-                // transactional topic, unless it is known to be the only record.
-                let is_one_record = lag == 1 && records == Some(&1);
-                let old = self
-                    .recent_from
-                    .get(&committed.partition)
-                    .map_or(0, |recent| committed.end.min(*recent) - (committed.end - lag));
-                if is_unchanged(committed.unchanged_since_ms, now_ms)
-                    && records != Some(&0)
-                    && (old > 1 || (old == 1 && is_one_record))
+            let assigned = assigned_partitions(group);
+            for committed in &mut group.offsets {
+                let Some(lag) = lag_of(metrics, committed) else { continue };
+                if assigned.contains(&committed.partition)
+                    && self.is_stalled(committed, lag, now_ms)
                 {
                     let partitions = stalled.0.entry(Arc::clone(&group.group.id)).or_default();
                     partitions.insert(committed.partition.clone());
                 }
-                // This also excludes the deleted offsets.
-                committed.end = committed.offset.max(0).saturating_add(*records.unwrap_or(&lag));
+                let records = self.records.get(&key_of(committed)).unwrap_or(&lag);
+                committed.end = committed.offset.max(0).saturating_add(*records);
             }
         }
         metrics.group_figures = groups;
@@ -143,45 +170,38 @@ impl LagDetails {
 
 #[cfg(test)]
 mod tests {
-    use verdict_core::group::GroupView;
-    use verdict_core::node::{CommittedOffset, GroupMetrics};
-
     use super::*;
 
-    /// Returns whether a group is stalled whose offset is 10 of 50.
-    fn is_stalled(unchanged_ms: i64, recent_from: Offset) -> bool {
-        let partition = TopicPartition::new("t", 0);
-        let unchanged_since_ms = Some(-unchanged_ms);
-        let group = GroupMetrics {
-            group: GroupView { id: "g".into(), state: "Stable", is_consumer: false, members: 1 },
-            members: Vec::new(),
-            offsets: vec![CommittedOffset {
-                partition: partition.clone(),
-                offset: 10,
-                end: 50,
-                unchanged_since_ms,
-            }],
-            is_cut: false,
-            is_share: false,
+    const DAY_MS: i64 = 86_400_000;
+
+    fn is_stalled(unchanged_ms: i64, record_age_ms: i64, lag: i64) -> bool {
+        let committed = CommittedOffset {
+            partition: TopicPartition::new("t", 0),
+            offset: 10,
+            end: 10 + lag,
+            unchanged_since_ms: Some(-unchanged_ms),
         };
-        let mut metrics = BrokerMetrics { group_figures: vec![group], ..BrokerMetrics::default() };
-        let recent_from = ChunkMap::from([(partition.clone(), recent_from)]);
-        let details = LagDetails { recent_from, ..LagDetails::default() };
-        details.apply(&mut metrics, 0).contains(&"g".into(), &partition)
+        let next_record_ms = ChunkMap::from([(key_of(&committed), -record_age_ms)]);
+        LagDetails { next_record_ms, ..LagDetails::default() }.is_stalled(&committed, lag, 0)
     }
 
     #[test]
-    fn group_is_stalled_if_old_records_follow_an_unchanged_offset() {
-        assert!(is_stalled(STALL_MS, 30) && is_stalled(STALL_MS, Offset::MAX));
+    fn group_is_stalled_if_an_old_record_follows_an_unchanged_offset() {
+        assert!(is_stalled(STALL_MS, STALL_MS, 1) && is_stalled(STALL_MS, DAY_MS, 100));
     }
 
     #[test]
     fn group_that_works_through_old_records_is_not_stalled() {
-        assert!(!is_stalled(STALL_MS - 1, Offset::MAX));
+        assert!(!is_stalled(STALL_MS - 1, DAY_MS, 100));
     }
 
     #[test]
-    fn idle_group_is_not_stalled_by_new_records_or_an_old_marker() {
-        assert!(!is_stalled(STALL_MS, 10) && !is_stalled(STALL_MS, 11));
+    fn idle_group_is_not_stalled_by_new_records() {
+        assert!(!is_stalled(DAY_MS, STALL_MS - 1, 100));
+    }
+
+    #[test]
+    fn idle_group_is_not_stalled_by_a_new_record_with_an_event_time() {
+        assert!(!is_stalled(STALL_MS, DAY_MS, 1));
     }
 }

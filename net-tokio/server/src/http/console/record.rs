@@ -1,5 +1,7 @@
 //! The page of one record: its whole contents, and its transaction as far as the logs still tell.
 
+use std::ops::ControlFlow;
+
 use maud::{Markup, html};
 use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_core::access::AclResource;
@@ -36,7 +38,11 @@ pub(super) async fn read(client: &LocalClient, query: &PageQuery) -> Result<LogE
     let mut found = None;
     if leader_requests::offsets(client, &partition).await?.contains(&offset) {
         let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
-        if scanner.entries(&partition, offset..offset + 1, |it| found = Some(it)).await? == offset {
+        let keep = |entry| {
+            found = Some(entry);
+            ControlFlow::Continue(())
+        };
+        if scanner.entries(&partition, offset..offset + 1, keep).await? == offset {
             return Err(leader_requests::no_response());
         }
     }

@@ -92,6 +92,8 @@ pub(super) async fn page(
             p { "The part that this page has read has no " @if filter.is_search() { "match" } @else { "records" } "." }
         } @else if !query.cursor.is_empty() {
             p { "No further records were found." }
+        } @else if let Start::Offset(offset @ 1..) = start {
+            p { "No records were found from offset " (number(offset)) " on." }
         } @else {
             p { "No records were found." }
         }
@@ -165,6 +167,10 @@ impl RecordList<'_> {
                 @if let Some(newer) = newer {
                     a rel="next" href=(self.url(newer)) { "Newer" }
                     a href=(from("")) { "Newest" }
+                }
+                @if self.partitions.start > self.selected.start {
+                    @let first = (self.partitions.start - PARTITIONS_MAX).max(self.selected.start);
+                    a href=(self.url(&Cursor::new(first_direction(self.start), first))) { "Previous partitions" }
                 }
                 @if let Some(cursor) = self.next_partitions() { a href=(self.url(&cursor)) { "Next partitions" } }
             }

@@ -106,23 +106,27 @@ impl<'a> Scanner<'a> {
         Ok((next.min(range.end), decoded))
     }
 
-    /// Calls `each` with the entries in a range. Returns the first offset not read.
+    /// Calls `each` with the entries in a range until it breaks. Returns the first offset not read.
     pub(super) async fn entries(
         &mut self,
         partition: &TopicPartition,
         range: Range<Offset>,
-        mut each: impl FnMut(LogEntry),
+        mut each: impl FnMut(LogEntry) -> ControlFlow<()>,
     ) -> Result<Offset, BrowseError> {
         let mut next = range.start;
+        let mut flow = ControlFlow::Continue(());
+        // Most callers need only a few entries.
+        let mut max_bytes = FETCH_BYTES_MIN;
         // Only a read_committed fetch lists the aborted transactions, and only the other kind returns
         // the unstable records.
         for isolation in [IsolationLevel::Committed, IsolationLevel::Uncommitted] {
-            while next < range.end && !self.is_exhausted() {
+            while next < range.end && flow.is_continue() && !self.is_exhausted() {
                 let from = next;
-                let fetched = self.fetch(partition, from, isolation, FETCH_BYTES_MAX).await?;
+                let fetched = self.fetch(partition, from, isolation, max_bytes).await?;
+                max_bytes = FETCH_BYTES_MAX.min(max_bytes * 4);
                 (next, _) = self.decode(&fetched, from..range.end, |entry| {
-                    each(entry);
-                    ControlFlow::Continue(())
+                    flow = each(entry);
+                    flow
                 })?;
                 if next == from {
                     break;

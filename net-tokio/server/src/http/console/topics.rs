@@ -7,7 +7,7 @@ use verdict_collections::IndirectSort;
 use verdict_core::metadata::{ConfigSource, DescribedConfig};
 
 use super::context::PageContext;
-use super::format::{bytes, display_name, number};
+use super::format::{bytes, count, display_name, number};
 use super::groups::{incomplete_notice, link};
 use super::known::Count;
 use super::layout::{pagination, search_form, sort_header, table};
@@ -88,7 +88,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
         p {
             "It has " (totals.offsets.of("offset", "offsets")) " (records and transaction markers). Size: "
             (totals.bytes.with(bytes)) ". "
-            (number(topic.records_produced)) " records produced to this broker since it started."
+            (count(topic.records_produced, "record", "records")) " produced to this broker since it started."
         }
         p { a href=(detail_url(records::PATH, name)) { "Browse records" } }
         (chart::throughput(&context.throughput(Some(topic.id))))

@@ -8,6 +8,7 @@ use verdict_core::node::{CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicName, TopicPartition};
 
 use super::super::known::{Count, Known, Listing};
+use super::super::lag::assigned_partitions;
 use super::{Model, Topic};
 use crate::http::snapshot::{GroupLag, known_lag, needs_offset, share_partitions, topics_of};
 
@@ -131,6 +132,14 @@ impl<'a> Group<'a> {
 
     pub(in super::super) fn members(&self) -> Listing<&'a MemberView> {
         Listing::new(&self.figures.members, self.figures.members.len() >= self.view.members)
+    }
+
+    /// Returns whether the members have assignments, and none of those is known to lag.
+    pub(in super::super) fn lags_only_where_unassigned(&self) -> bool {
+        let assigned = assigned_partitions(self.figures);
+        let mut lagging = self.figures.offsets.iter().filter(|it| it.lag() > 0);
+        !(self.is_share || self.is_incomplete || assigned.is_empty())
+            && lagging.all(|it| !assigned.contains(&it.partition))
     }
 
     fn unchanged_ms(&self, offset: &CommittedOffset) -> Option<i64> {

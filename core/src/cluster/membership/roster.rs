@@ -40,6 +40,8 @@ pub struct Departure {
     pub is_clean: bool,
     /// The number of its departures with less than a day between them, including this one.
     pub count: u32,
+    /// The number of those that were not clean.
+    pub unclean_count: u32,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -89,7 +91,9 @@ impl Membership {
             let member = self.roster.describe(broker);
             let earlier = member.departure.filter(|it| is_recent(*it, wall_ms));
             let count = earlier.map_or(1, |it| it.count.saturating_add(1));
-            let departure = Some(Departure { wall_ms, is_clean: is_own_end, count });
+            let unclean_count =
+                earlier.map_or(0, |it| it.unclean_count).saturating_add((!is_own_end).into());
+            let departure = Some(Departure { wall_ms, is_clean: is_own_end, count, unclean_count });
             let known = KnownBroker { is_member: false, departure, ..member };
             let Roster { releases, departed } = &mut self.roster;
             releases.remove(&node);

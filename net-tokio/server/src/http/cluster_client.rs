@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kacrab_protocol::generated::{DescribeLogDirsRequestData, MetadataRequestData};
 use tokio::time::timeout;
 use verdict_client::Client;
-use verdict_core::cluster::{BrokerRegistration, NodeId};
+use verdict_core::cluster::{KnownBroker, NodeId};
 use verdict_core::error::ErrorCode;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name};
@@ -49,7 +49,11 @@ pub(super) type Leaders = Arc<BTreeMap<TopicPartition, NodeId>>;
 /// The result of [`ClusterClient::probe`] for one broker.
 #[derive(Clone, Debug)]
 pub(super) enum ProbeResult {
-    Responded { is_drained: bool },
+    /// `was_isolated` is from before the request. The metadata also marks a drained broker as isolated.
+    Responded {
+        is_drained: bool,
+        was_isolated: bool,
+    },
     Failed(ClusterError),
 }
 
@@ -65,7 +69,7 @@ pub(super) fn or_empty<T: Default>(result: Result<T, ClusterError>) -> Result<T,
 /// Connections to the live brokers, and the leaders of all partitions.
 pub(super) struct ClusterClient {
     config: InterBrokerConfig,
-    brokers: Vec<BrokerRegistration>,
+    brokers: Vec<KnownBroker>,
     connections: BTreeMap<NodeId, Client>,
     pub(super) leaders: Leaders,
     /// The brokers whose data is incomplete. A page waits only once for one that does not respond.
@@ -77,8 +81,9 @@ impl ClusterClient {
         context: &ConnectionContext,
         config: &InterBrokerConfig,
     ) -> Result<Self, ClusterError> {
-        let known = context.inspect(|view| (view.config().node_id, view.members().to_vec())).await;
-        let (own, brokers) = known.ok_or(ClusterError::NotJoined)?;
+        let known = context.inspect(|view| (view.config().node_id, view.known_brokers())).await;
+        let (own, mut brokers) = known.ok_or(ClusterError::NotJoined)?;
+        brokers.retain(|it| it.is_member);
         let mut client = Self {
             config: config.clone(),
             brokers,
@@ -109,7 +114,9 @@ impl ClusterClient {
         for (node, result, client) in join_all(probes.collect::<Vec<_>>()).await {
             self.connections.extend(client.connections);
             self.failures.extend(client.failures);
-            let responded = |is_drained| ProbeResult::Responded { is_drained };
+            let was_isolated =
+                self.brokers.iter().any(|it| it.registration.id == node && it.is_isolated);
+            let responded = |is_drained| ProbeResult::Responded { is_drained, was_isolated };
             results.insert(node, result.map_or_else(ProbeResult::Failed, responded));
         }
         results
@@ -132,7 +139,7 @@ impl ClusterClient {
     }
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {
-        self.brokers.iter().map(|broker| broker.id).collect()
+        self.brokers.iter().map(|broker| broker.registration.id).collect()
     }
 
     pub(super) fn leader(&self, partition: &TopicPartition) -> Option<NodeId> {
@@ -152,7 +159,8 @@ impl ClusterClient {
         version: i16,
         request: &Request,
     ) -> Result<Response, ClusterError> {
-        let broker = self.brokers.iter().find(|it| it.id == node).ok_or(ClusterError::NotJoined)?;
+        let mut brokers = self.brokers.iter().map(|it| &it.registration);
+        let broker = brokers.find(|it| it.id == node).ok_or(ClusterError::NotJoined)?;
         if let Some(failure @ ClusterError::Unreachable(..)) = self.failures.get(&node) {
             return Err(failure.clone());
         }

@@ -285,7 +285,7 @@ fn console_omits_aborted_records_from_the_lag_or_says_that_it_counts_them() {
             &broker,
             page,
             None,
-            &["above 20 in a partition includes transaction markers and aborted records"],
+            &["above 20 in a partition can include transaction markers and aborted records"],
         );
     }
 }

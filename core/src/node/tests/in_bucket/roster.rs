@@ -49,6 +49,8 @@ fn quick_restarts_after_crashes_are_counted() {
         cluster.restart(2);
         cluster.pass_ms(3_000);
     }
+    cluster.stop(2);
+    cluster.pass_ms(3_000);
     let departure = cluster.broker(1).inner.view().known_brokers()[1].departure.unwrap();
-    assert_eq!((departure.count, departure.is_clean), (3, false));
+    assert_eq!((departure.count, departure.unclean_count), (4, 3));
 }

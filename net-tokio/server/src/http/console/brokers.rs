@@ -44,9 +44,10 @@ impl Broker {
             (_, Some(ProbeResult::Failed(ClusterError::Unreachable(_, reason)))) => {
                 BrokerState::NotResponding(reason.clone())
             }
-            // The metadata also marks a drained broker as isolated.
-            (_, Some(ProbeResult::Responded { is_drained: true })) => BrokerState::Drained,
-            (_, Some(ProbeResult::Responded { .. })) if known.is_isolated => BrokerState::Isolated,
+            (_, Some(ProbeResult::Responded { is_drained: true, .. })) => BrokerState::Drained,
+            (_, Some(ProbeResult::Responded { was_isolated: true, .. })) if known.is_isolated => {
+                BrokerState::Isolated
+            }
             (_, Some(ProbeResult::Responded { .. })) => BrokerState::Running,
             (_, Some(ProbeResult::Failed(_)) | None) => BrokerState::Unknown,
         };
@@ -93,7 +94,11 @@ impl Broker {
             html! {
                 "at " (timestamp(departure.wall_ms, now_ms)) ", "
                 (duration(now_ms.saturating_sub(departure.wall_ms))) " ago"
-                @if departure.count > 1 { " (it has left " (departure.count) " times)" }
+                @if departure.count > 1 {
+                    " (it has left " (departure.count) " times"
+                    @if departure.unclean_count > 0 { ", " (departure.unclean_count) " of them without a clean stop" }
+                    ")"
+                }
             }
         };
         Some(match (&self.state, self.known.departure) {

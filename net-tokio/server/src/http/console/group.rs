@@ -9,6 +9,7 @@ use super::context::PageContext;
 use super::format::{count, display_name, duration, number, offset};
 use super::groups::lag_reason;
 use super::known::Count;
+use super::lag::Stall;
 use super::layout::{pagination, table};
 use super::model::{Group, GroupActivity, PartitionProgress};
 use super::query::{ROWS_PER_PAGE, records_url};
@@ -75,13 +76,17 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], group: &Gro
                             @if place.is_blocked {
                                 ", blocked by " strong { a href="/#held" { "an open transaction" } }
                             }
-                            @if let Some(ms) = place.stalled_ms { ", " strong { "stalled" } " for " (duration(ms)) }
+                            @match place.stall {
+                                Some((Stall::Confirmed, ms)) => { ", " strong { "stalled" } " for " (duration(ms)) }
+                                Some((Stall::Possible, ms)) => { ", no progress for " (duration(ms)) }
+                                None => {}
+                            }
                         }
                     }
                     td.number { (place.lag.map(number)) }
                     td.number { (place.committed.map(|committed| html! {
                         @match committed {
-                            Some(at @ 0..) if place.stalled_ms.is_some() => a href=(records_url(records::PATH, partition, at)) { (offset(at)) },
+                            Some(at @ 0..) if place.stall.is_some() => a href=(records_url(records::PATH, partition, at)) { (offset(at)) },
                             Some(at) => (offset(at)),
                             None => "none",
                         }

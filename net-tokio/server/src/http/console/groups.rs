@@ -79,6 +79,8 @@ pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup
         @if let GroupActivity::Stalled { partitions: stalled, ms } = activity {
             ". " strong { "Stalled" } " in " (partitions(stalled))
             ", where records are waiting and its offset has not advanced for " (duration(ms))
+        } @else if let GroupActivity::PartlyUnchanged { partitions: unchanged, ms } = activity {
+            ". In " (partitions(unchanged)) " with a lag, its offset has not advanced for " (duration(ms))
         } @else if let Some(ms) = unchanged_ms {
             ". Its offsets have not advanced for " (duration(ms))
         }

@@ -10,7 +10,7 @@ use verdict_collections::{ChunkMap, ChunkSet};
 use verdict_core::node::{BrokerMetrics, CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicName, TopicPartition};
 
-use super::scanner::{PAGE_BYTES_MAX, Scanner};
+use super::scanner::Scanner;
 use crate::http::BootstrapInfo;
 use crate::http::local_client::LocalClient;
 use crate::http::snapshot::lag_within_log;
@@ -19,6 +19,9 @@ use crate::http::snapshot::lag_within_log;
 const EXACT_LAG_MAX: i64 = 20;
 /// Twice the default commit interval of Kafka Streams, which is the longest among the common clients.
 const STALL_MS: i64 = 60_000;
+/// The bytes that are read for all counts or for all next records, and (next constant) for one next record.
+const READ_BYTES_MAX: usize = 16 << 20;
+const NEXT_RECORD_BYTES_MAX: usize = 1 << 20;
 /// Twice the default interval of automatic commits.
 pub(super) const RECENT_COMMIT_MS: i64 = 10_000;
 
@@ -29,8 +32,8 @@ pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Markup {
         @if is_approximate {
             p.quiet {
                 @if info.has_authorizer { "The lag" } @else { "A lag above " (EXACT_LAG_MAX) " in a partition" }
-                " includes transaction markers and aborted records, so it may not return to 0. In a compacted \
-                 topic, it also includes the records that compaction has removed."
+                " can include transaction markers and aborted records, so it may not return to 0. In a compacted \
+                 topic, it can also include the records that compaction has removed."
             }
         }
     }
@@ -45,13 +48,21 @@ pub(super) struct LagDetails {
     next_record_ms: ChunkMap<(TopicPartition, Offset), i64>,
 }
 
-/// The partitions in which the record after a group's offset has been waiting for [`STALL_MS`].
+/// What is known about an assigned offset that has a lag, and has not changed for [`STALL_MS`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stall {
+    /// The next record has been waiting for that long.
+    Confirmed,
+    /// The next record could not be read, or its timestamp does not show when it arrived.
+    Possible,
+}
+
 #[derive(Default)]
-pub(super) struct StalledOffsets(ChunkMap<Arc<str>, ChunkSet<TopicPartition>>);
+pub(super) struct StalledOffsets(ChunkMap<Arc<str>, ChunkMap<TopicPartition, Stall>>);
 
 impl StalledOffsets {
-    pub(super) fn contains(&self, group: &Arc<str>, partition: &TopicPartition) -> bool {
-        self.0.get(group).is_some_and(|it| it.contains(partition))
+    pub(super) fn get(&self, group: &Arc<str>, partition: &TopicPartition) -> Option<Stall> {
+        self.0.get(group)?.get(partition).copied()
     }
 }
 
@@ -79,7 +90,7 @@ const fn is_skipped(entry: &LogEntry) -> bool {
 impl LagDetails {
     /// Counts the records behind the small lags.
     pub(super) async fn count_records(&mut self, client: &LocalClient, metrics: &BrokerMetrics) {
-        let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
+        let mut scanner = Scanner::new(client, READ_BYTES_MAX);
         for committed in metrics.group_figures.iter().flat_map(|group| &group.offsets) {
             let Some(lag @ 1..=EXACT_LAG_MAX) = lag_of(metrics, committed) else { continue };
             if self.records.contains_key(&key_of(committed)) {
@@ -106,7 +117,7 @@ impl LagDetails {
         may_read: impl Fn(&TopicName) -> bool,
         now_ms: i64,
     ) {
-        let mut scanner = Scanner::new(client, PAGE_BYTES_MAX);
+        let mut bytes_left = READ_BYTES_MAX;
         for group in &metrics.group_figures {
             let assigned = assigned_partitions(group);
             for committed in group.offsets.iter().filter(|it| assigned.contains(&it.partition)) {
@@ -120,29 +131,40 @@ impl LagDetails {
                 {
                     continue;
                 }
+                let bytes_max = bytes_left.min(NEXT_RECORD_BYTES_MAX);
+                let mut scanner = Scanner::new(client, bytes_max);
                 let offsets = committed.end - lag..committed.end;
                 let scanned = scanner.entries(&committed.partition, offsets, |entry| {
                     if is_skipped(&entry) {
                         return ControlFlow::Continue(());
                     }
-                    self.next_record_ms.insert(key.clone(), entry.record.timestamp);
+                    // A record of an open transaction has not been available yet.
+                    let is_pending = entry.status == RecordStatus::Pending;
+                    let record_ms = if is_pending { now_ms } else { entry.record.timestamp };
+                    self.next_record_ms.insert(key.clone(), record_ms);
                     ControlFlow::Break(())
                 });
                 if scanned.await == Ok(committed.end) {
                     self.records.insert(key, 0);
                 }
+                bytes_left -= bytes_max - scanner.bytes_left();
             }
         }
     }
 
     /// An idle group also has an unchanged offset, and a lag for a moment whenever a record arrives.
-    fn is_stalled(&self, committed: &CommittedOffset, lag: i64, now_ms: i64) -> bool {
-        let record_ms = self.next_record_ms.get(&key_of(committed));
-        record_ms.zip(committed.unchanged_since_ms).is_some_and(|(&record_ms, since_ms)| {
-            // A record from long before the last progress belongs to a backlog, or is new and has an event time.
-            let may_be_new = record_ms < since_ms.saturating_sub(STALL_MS) && lag <= EXACT_LAG_MAX;
-            record_ms.max(since_ms) <= now_ms - STALL_MS && !may_be_new
-        })
+    fn stall(&self, committed: &CommittedOffset, lag: i64, now_ms: i64) -> Option<Stall> {
+        let since_ms =
+            committed.unchanged_since_ms.filter(|it| lag > 0 && *it <= now_ms - STALL_MS)?;
+        let Some(&record_ms) = self.next_record_ms.get(&key_of(committed)) else {
+            return Some(Stall::Possible);
+        };
+        // A record from long before the last progress belongs to a backlog, or is new and has an event time.
+        let may_be_new = record_ms < since_ms.saturating_sub(STALL_MS) && lag <= EXACT_LAG_MAX;
+        if may_be_new || record_ms > now_ms + STALL_MS {
+            return Some(Stall::Possible);
+        }
+        (record_ms <= now_ms - STALL_MS).then_some(Stall::Confirmed)
     }
 
     /// Corrects the lags, and returns the stalled offsets.
@@ -153,14 +175,14 @@ impl LagDetails {
             let assigned = assigned_partitions(group);
             for committed in &mut group.offsets {
                 let Some(lag) = lag_of(metrics, committed) else { continue };
+                let lag = *self.records.get(&key_of(committed)).unwrap_or(&lag);
+                committed.end = committed.offset.max(0).saturating_add(lag);
                 if assigned.contains(&committed.partition)
-                    && self.is_stalled(committed, lag, now_ms)
+                    && let Some(stall) = self.stall(committed, lag, now_ms)
                 {
                     let partitions = stalled.0.entry(Arc::clone(&group.group.id)).or_default();
-                    partitions.insert(committed.partition.clone());
+                    partitions.insert(committed.partition.clone(), stall);
                 }
-                let records = self.records.get(&key_of(committed)).unwrap_or(&lag);
-                committed.end = committed.offset.max(0).saturating_add(*records);
             }
         }
         metrics.group_figures = groups;
@@ -174,7 +196,7 @@ mod tests {
 
     const DAY_MS: i64 = 86_400_000;
 
-    fn is_stalled(unchanged_ms: i64, record_age_ms: i64, lag: i64) -> bool {
+    fn stall(unchanged_ms: i64, record_age_ms: i64, lag: i64) -> Option<Stall> {
         let committed = CommittedOffset {
             partition: TopicPartition::new("t", 0),
             offset: 10,
@@ -182,26 +204,32 @@ mod tests {
             unchanged_since_ms: Some(-unchanged_ms),
         };
         let next_record_ms = ChunkMap::from([(key_of(&committed), -record_age_ms)]);
-        LagDetails { next_record_ms, ..LagDetails::default() }.is_stalled(&committed, lag, 0)
+        LagDetails { next_record_ms, ..LagDetails::default() }.stall(&committed, lag, 0)
     }
 
     #[test]
     fn group_is_stalled_if_an_old_record_follows_an_unchanged_offset() {
-        assert!(is_stalled(STALL_MS, STALL_MS, 1) && is_stalled(STALL_MS, DAY_MS, 100));
+        assert_eq!(
+            [stall(STALL_MS, STALL_MS, 1), stall(STALL_MS, DAY_MS, 100)],
+            [Some(Stall::Confirmed); 2]
+        );
     }
 
     #[test]
     fn group_that_works_through_old_records_is_not_stalled() {
-        assert!(!is_stalled(STALL_MS - 1, DAY_MS, 100));
+        assert_eq!(stall(STALL_MS - 1, DAY_MS, 100), None);
     }
 
     #[test]
     fn idle_group_is_not_stalled_by_new_records() {
-        assert!(!is_stalled(DAY_MS, STALL_MS - 1, 100));
+        assert_eq!(stall(DAY_MS, STALL_MS - 1, 100), None);
     }
 
     #[test]
-    fn idle_group_is_not_stalled_by_a_new_record_with_an_event_time() {
-        assert!(!is_stalled(STALL_MS, DAY_MS, 1));
+    fn event_time_neither_proves_nor_excludes_a_stall() {
+        assert_eq!(
+            [stall(STALL_MS, DAY_MS, 1), stall(STALL_MS, -DAY_MS, 1)],
+            [Some(Stall::Possible); 2]
+        );
     }
 }

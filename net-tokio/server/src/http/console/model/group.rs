@@ -8,7 +8,7 @@ use verdict_core::node::{CommittedOffset, GroupMetrics};
 use verdict_core::types::{Offset, TopicName, TopicPartition};
 
 use super::super::known::{Count, Known, Listing};
-use super::super::lag::assigned_partitions;
+use super::super::lag::{Stall, assigned_partitions};
 use super::{Model, Topic};
 use crate::http::snapshot::{GroupLag, known_lag, needs_offset, share_partitions, topics_of};
 
@@ -17,6 +17,8 @@ use crate::http::snapshot::{GroupLag, known_lag, needs_offset, share_partitions,
 pub(in super::super) enum GroupActivity {
     /// Records are waiting in these partitions, and none of their offsets has changed for this time.
     Stalled { partitions: usize, ms: i64 },
+    /// The same, but it is unknown for how long the records have been waiting.
+    PartlyUnchanged { partitions: usize, ms: i64 },
     /// No offset has changed for this time.
     Unchanged { ms: i64 },
     /// The group has no offsets, or its coordinator does not report the time.
@@ -33,8 +35,8 @@ pub(in super::super) struct PartitionProgress<'a> {
     /// The members to which the partition is assigned. Only a share group has several.
     pub(in super::super) consumers: Vec<&'a MemberView>,
     pub(in super::super) is_blocked: bool,
-    /// The time for which the offset has not changed, if records are waiting.
-    pub(in super::super) stalled_ms: Option<i64>,
+    /// The time for which the offset has not changed, if records may be waiting.
+    pub(in super::super) stall: Option<(Stall, i64)>,
 }
 
 pub(in super::super) struct Group<'a> {
@@ -146,16 +148,29 @@ impl<'a> Group<'a> {
         Some(self.model.wall_ms.saturating_sub(offset.unchanged_since_ms?))
     }
 
-    fn stalled_ms(&self, offset: &CommittedOffset) -> Option<i64> {
-        let is_stalled = self.model.sources.stalled.contains(&self.view.id, &offset.partition);
-        self.unchanged_ms(offset).filter(|_| is_stalled)
+    fn stall(&self, offset: &CommittedOffset) -> Option<(Stall, i64)> {
+        self.model
+            .sources
+            .stalled
+            .get(&self.view.id, &offset.partition)
+            .zip(self.unchanged_ms(offset))
     }
 
     pub(in super::super) fn activity(&self) -> GroupActivity {
         let offsets = || self.figures.offsets.iter().chain(self.remote_offsets);
-        let stalled = || offsets().filter_map(|it| self.stalled_ms(it));
-        if let Some(ms) = stalled().min() {
-            return GroupActivity::Stalled { partitions: stalled().count(), ms };
+        let with = |kind| {
+            let stalls =
+                offsets().filter_map(|it| self.stall(it)).filter(move |(stall, _)| *stall == kind);
+            stalls.map(|(_, ms)| ms)
+        };
+        if let Some(ms) = with(Stall::Confirmed).min() {
+            return GroupActivity::Stalled { partitions: with(Stall::Confirmed).count(), ms };
+        }
+        if let Some(ms) = with(Stall::Possible).min() {
+            return GroupActivity::PartlyUnchanged {
+                partitions: with(Stall::Possible).count(),
+                ms,
+            };
         }
         match offsets().filter_map(|it| self.unchanged_ms(it)).min() {
             Some(ms) if !self.figures.is_cut => GroupActivity::Unchanged { ms },
@@ -182,7 +197,7 @@ impl<'a> Group<'a> {
             let progress = rows.entry(offset.partition.clone()).or_default();
             progress.committed = Known::Is(Some(offset.offset));
             progress.lag = known_lag(metrics, offset).filter(|_| offset.end >= 0).into();
-            progress.stalled_ms = self.stalled_ms(offset);
+            progress.stall = self.stall(offset);
         }
         for it in share_partitions(metrics, self.figures) {
             let progress = rows.entry(it.partition.clone()).or_default();
@@ -220,7 +235,7 @@ impl<'a> Group<'a> {
         }
         rows.order_by_key(|(_, it)| {
             let lag = if let Known::Is(lag) = it.lag { lag } else { u64::MAX };
-            Reverse((it.is_blocked, it.stalled_ms.is_some(), lag))
+            Reverse((it.is_blocked, it.stall.is_some(), lag))
         });
         Listing::new(rows, !self.figures.is_cut)
     }

@@ -8,9 +8,9 @@
 //! a retried EndTxn is rejected, or an added partition is missing from the transaction.
 //!
 //! # Allowed behaviour
-//! * A request that the protocol protects against delay (see the fault model) may arrive at any
-//!   time. Any other request cannot arrive after its sender has switched connections and a later
-//!   request has succeeded.
+//! * A request that the protocol protects against delay (see "Restrictions on simulated clients"
+//!   in `docs/manual/reference/fault-model.md`) may arrive at any time. Any other request cannot
+//!   arrive after its sender has switched connections and a later request has succeeded.
 //! * An error such as NOT_COORDINATOR leaves it unknown whether the request was applied. A partial
 //!   write may reappear after a crash, because nothing necessarily overwrites it.
 //! * After a wall clock jump and a restart, any open transaction may time out.

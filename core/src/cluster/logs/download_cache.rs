@@ -2,6 +2,9 @@
 //!
 //! The blocks are in one file, which is written in a circle and never synced. Its index is in memory and has
 //! a checksum for each block, so any fault of the file only causes another download.
+//!
+//! If the broker merges or copies a segment, as it does shortly after a takeover, its records are downloaded
+//! once more.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -51,7 +51,7 @@ impl Origin {
 }
 
 /// Logs an event with its origin, its name, further fields and a message. Programs read the names and the
-/// fields, which `docs/manual/incidents.md` lists.
+/// fields, which `docs/manual/reference/incidents.md` lists.
 macro_rules! audit {
     ($origin:expr, $event:expr, $($rest:tt)+) => {{
         let origin: &$crate::audit::Origin = $origin;

@@ -108,7 +108,7 @@ fn evenly_busy_partitions_need_fewer_than_30_puts_a_second() {
 }
 
 #[test]
-#[ignore = "prints results for docs/manual/cluster-sizing.md; needs 6 GB of memory"]
+#[ignore = "prints results for docs/manual/reference/cluster-sizing.md; needs 6 GB of memory"]
 fn print_put_rate_at_full_size() {
     let configure = |config: &mut _| configure(config, 64 << 20);
     Workload { configure, partitions: 10_000, value_bytes: 6_600 }.assert_bounded(&[24, 240]);
@@ -116,7 +116,7 @@ fn print_put_rate_at_full_size() {
 
 /// Runs until every partition has an object of its own, which takes 22 GB at full size.
 #[test]
-#[ignore = "prints results for docs/manual/cluster-sizing.md; needs 4 GB of memory"]
+#[ignore = "prints results for docs/manual/reference/cluster-sizing.md; needs 4 GB of memory"]
 fn print_put_rate_through_all_generations() {
     let configure = |config: &mut _| configure(config, 4 << 20);
     Workload { configure, partitions: 10_000, value_bytes: 340 }.assert_bounded(&[240, 2_400]);

@@ -117,7 +117,7 @@ fn ten_brokers_survive_restarts_within_their_memory() {
 }
 
 #[test]
-#[ignore = "prints a table of docs/manual/cluster-sizing.md, and needs 9 GB of memory"]
+#[ignore = "prints a table of docs/manual/reference/cluster-sizing.md, and needs 9 GB of memory"]
 fn hundred_brokers_survive_restarts_within_their_memory() {
     survive_restarts(100);
 }

@@ -14,7 +14,7 @@ const FAULTS_PER_DESIGN: usize = 150;
 const RANDOM_SCHEDULES: u64 = 100;
 
 /// A design has few of these, because most that have many are broken by any crash. Together with `design`,
-/// they have every key of `services.md`. `MS` stands for a random duration.
+/// they have every key of `reference/services.md`. `MS` stands for a random duration.
 const SETTINGS: [&[&str]; 25] = [
     &[
         "offsets = 'after'",

@@ -21,10 +21,10 @@ fn history_round_trips_through_json_lines() {
 
 #[test]
 fn fault_model_lists_every_exemption() {
-    let page = include_str!("../../../docs/fault-model.md");
+    let page = include_str!("../../../docs/manual/reference/fault-model.md");
     for exemption in verdict_sim::history::Exemption::ALL {
         let row =
             format!("| `{}` | {} | {} |", exemption.name(), exemption.scope(), exemption.reason());
-        assert!(page.contains(&row), "docs/fault-model.md lacks this row:\n{row}");
+        assert!(page.contains(&row), "docs/manual/reference/fault-model.md lacks this row:\n{row}");
     }
 }

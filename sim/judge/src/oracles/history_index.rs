@@ -324,7 +324,7 @@ impl<'h> HistoryIndex<'h> {
 
     /// Returns whether recovery may have truncated a log. Without a checkpoint or a snapshot that
     /// proves otherwise, corruption in the last segment is indistinguishable from a torn write
-    /// (`docs/manual/backup-and-recovery.md`).
+    /// (`docs/manual/reference/backup-and-recovery.md`).
     pub(super) fn may_be_truncated(&self, part: PartitionNumber, at_us: u64) -> bool {
         !self.is_intact_at(at_us) && self.checkpoints_lost && self.may_be_destroyed(part)
     }

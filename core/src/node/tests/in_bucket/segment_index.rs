@@ -130,7 +130,7 @@ fn repair_rebuilds_a_corrupt_index() {
 }
 
 #[test]
-#[ignore = "prints a result for docs/manual/cluster-sizing.md"]
+#[ignore = "prints a result for docs/manual/reference/cluster-sizing.md"]
 fn print_timestamp_lookup_bytes() {
     let configure: fn(&mut BrokerConfig) = |config| config.verdict_journal_bytes = 64 << 20;
     let mut cluster = TestCluster::with(&[1], configure);

@@ -414,7 +414,7 @@ impl CoordinatorState {
         };
         if levels.zero && overflowed {
             // At level 0 the log record has no field for the previous producer id, so it is lost on
-            // restart (KAFKA-20357, `docs/manual/operations.md`).
+            // restart (KAFKA-20357, `docs/manual/reference/operations.md`).
             all.extend(unchanged(INVALID_PRODUCER_ID_MAPPING));
         }
         let by_coordinator = self.ended_by == EndedBy::Coordinator;

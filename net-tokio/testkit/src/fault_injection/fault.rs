@@ -24,7 +24,7 @@ pub struct Fault {
     #[serde(default = "first")]
     pub nth: u64,
     /// The action: a fault and its arguments, such as `lose-response`, `delay-request 500` or
-    /// `reject NOT_COORDINATOR`. `docs/manual/test-kits.md` lists them.
+    /// `reject NOT_COORDINATOR`. `docs/manual/reference/test-kits.md` lists them.
     #[serde(rename = "do")]
     pub act: String,
 }

@@ -188,7 +188,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Page {
                     BrokerState::Left(Departure { is_clean: true, .. }) => "stopped",
                     BrokerState::Left(_) => strong { "gone" },
                 } }
-                td { (Known::from(if broker.is_own { Some(OWN_RELEASE) } else { release.as_deref() })) }
+                td { (Known::from(if broker.is_own { Some(OWN_RELEASE) } else { release.as_deref() }).map(display_name)) }
                 td { (rack.as_deref().map_or("none".into(), display_name)) }
                 td.number { (Count::new(led.get(&broker.id()).copied().unwrap_or(0), knows_leaders || !is_member)) }
             } } }

@@ -4,7 +4,7 @@
 //! object only if its damage has been located elsewhere, in one of two ways:
 //!
 //! * The checksum of the object shows that a single bit is flipped, and which one.
-//! * The scan meets an invalid batch, an invalid element or a zeroed range.
+//! * The scan meets an invalid batch, an invalid element, a zeroed range or a zeroed checksum.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -49,6 +49,14 @@ pub(super) fn undo_bit_flip(envelope: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut original = envelope.to_vec();
     original[position] ^= 1 << bit;
     Some((original, position))
+}
+
+/// Returns whether a wrong checksum is zero from its first wrong byte on. The last sector of an object
+/// may be short, so that a zeroed one leaves no other sign.
+fn is_zeroed(checksum: &[u8], covered: &[u8]) -> bool {
+    let right = crc32c::crc32c(covered).to_be_bytes();
+    let intact = checksum.iter().zip(right).take_while(|(stored, right)| *stored == right).count();
+    checksum[intact..].iter().all(|it| *it == 0)
 }
 
 /// The elements of which the content of an object consists.
@@ -104,8 +112,10 @@ impl ObjectScan {
             // A truncated object can have the beginning of the next element in place of its checksum.
             let checksum = object.get(content.end..content.end + CRC_BYTES).unwrap_or_default();
             let is_truncated = topics.iter().any(|id| id.0.to_be_bytes().starts_with(checksum));
-            let is_located =
-                !scan.with_invalid_batch.is_empty() || scan.has_zeroed_range || is_truncated;
+            let is_located = !scan.with_invalid_batch.is_empty()
+                || scan.has_zeroed_range
+                || is_truncated
+                || is_zeroed(checksum, &object[..content.end]);
             return if is_located { scan.batches } else { Vec::new() };
         }
         let mut start = scan.valid_end;
@@ -258,14 +268,22 @@ mod tests {
     use crate::cluster::chain::envelope::{self, HEAD_BYTES, ObjectHeader};
     use crate::cluster::{Incarnation, LogChange, SharedChange};
 
+    fn change(partition: i32, what: LogChange) -> SharedChange {
+        let partition = PartitionId { topic_id: TopicId(u128::MAX / 7), partition };
+        SharedChange { partition, epoch: 3, what }
+    }
+
+    fn appends() -> impl Iterator<Item = SharedChange> {
+        (0..8).map(|it| change(it, LogChange::Append(batch((it * 10).into(), &[9; 40]))))
+    }
+
     /// Returns a journal object in which the partitions 0 to 7 have a batch at ten times their number.
     fn journal_object() -> Vec<u8> {
-        let change = |partition: i32| SharedChange {
-            partition: PartitionId { topic_id: TopicId(u128::MAX / 7), partition },
-            epoch: 3,
-            what: LogChange::Append(batch((partition * 10).into(), &[9; 40])),
-        };
-        let content = changes::encode(&Vec::from_iter((0..8).map(change)));
+        object_of(appends())
+    }
+
+    fn object_of(changes: impl Iterator<Item = SharedChange>) -> Vec<u8> {
+        let content = changes::encode(&Vec::from_iter(changes));
         let kind = BucketObjectKind::Journal;
         join(&envelope::pack(ObjectHeader { kind, writer: Incarnation(1), nonce: 2 }, content))
             .into()
@@ -301,6 +319,18 @@ mod tests {
             let mut object = original.clone();
             object[start..start + 100].fill(0);
             assert!(salvaged(object) >= 6, "from byte {start}");
+        }
+    }
+
+    #[test]
+    fn zeroed_end_costs_only_the_batches_that_it_touches() {
+        // The last element has no CRC of its own, and is still valid if its end is zeroed.
+        let original = object_of(appends().chain([change(0, LogChange::LogStart(5))]));
+        let batches_end = journal_object().len() - CRC_BYTES;
+        for start in batches_end..original.len() {
+            let mut object = original.clone();
+            object[start..].fill(0);
+            assert_eq!(salvaged(object), 8, "from byte {start}");
         }
     }
 

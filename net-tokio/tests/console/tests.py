@@ -194,6 +194,18 @@ class Tests:
             console.wait_for("/brokers", "(this broker)", "running")
             Jobs(console).run_all()
 
+    def test_lag_that_is_too_costly_to_count_has_a_notice(self) -> None:
+        with Broker(self.binary, self.work) as broker:
+            broker.wait_until_ready()
+            console = Console(self.page, broker)
+            broker.run("topic create wide --partitions 30")
+            broker.run("group reset readers --topic wide --to earliest")
+            for partition in range(30):
+                if partition == 2:
+                    assert "may include" not in console.wait_for("/group?name=readers", "Total lag: 2.")
+                broker.run(f"topic produce wide -p {partition} --transaction commit", b"v" * 900_000 + b"\n")
+            console.wait_for("/group?name=readers", "may include transaction markers")
+
     def test_jobs_on_a_cluster(self) -> None:
         with self.cluster(str(self.work / "bucket")) as (console, _):
             Jobs(console).run_all()

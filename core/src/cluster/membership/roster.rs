@@ -24,7 +24,7 @@ pub struct KnownBroker {
     /// `None` for this broker, and for one that has not pinged it.
     pub release: Option<Arc<str>>,
     pub is_member: bool,
-    /// Whether a fault keeps it from leading partitions.
+    /// Whether a fault or a drain keeps it from leading partitions.
     pub is_isolated: bool,
     /// The last time that it left. It may have joined again.
     pub departure: Option<Departure>,

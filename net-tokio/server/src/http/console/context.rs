@@ -103,9 +103,9 @@ impl<'a> PageContext<'a> {
         let mut details = LagDetails::default();
         if matches!(path, "/" | "/topic" | "/groups" | "/group") {
             let read = read_lag_details(state, visitor, &visible, snapshot.wall_ms, &mut details);
-            if timeout(EXACT_LAG_TIMEOUT, read).await.is_err() {
+            if timeout(EXACT_LAG_TIMEOUT, read).await.is_err() || details.has_uncounted {
                 notices.push(
-                    "The lag may include transaction markers and aborted records, because the console could not read the logs."
+                    "The lag may include transaction markers and aborted records, because the console could not read all logs."
                         .into(),
                 );
             }

@@ -46,6 +46,8 @@ pub(super) struct LagDetails {
     records: ChunkMap<(TopicPartition, Offset), i64>,
     /// The timestamp of the next record, where an offset has not changed recently.
     next_record_ms: ChunkMap<(TopicPartition, Offset), i64>,
+    /// Whether a small lag could not be counted to its end.
+    pub(super) has_uncounted: bool,
 }
 
 /// What is known about an assigned offset that has a lag, and has not changed for [`STALL_MS`].
@@ -102,9 +104,11 @@ impl LagDetails {
                 records += i64::from(!is_skipped(&entry));
                 ControlFlow::Continue(())
             });
-            if let Ok(next) = scanned.await {
+            let next = scanned.await.unwrap_or(committed.end - lag);
+            if next > committed.end - lag {
                 self.records.insert(key_of(committed), records + committed.end - next);
             }
+            self.has_uncounted |= next < committed.end;
         }
     }
 

@@ -27,6 +27,18 @@ class Broker(BrokerProcess):
         command = [self.binary, *line.split(), "--bootstrap", self.address]
         return subprocess.run(command, input=stdin, stdout=subprocess.PIPE, check=True).stdout.decode()
 
+    def first_page(self, path: str) -> str:
+        """Requests a page throughout the broker's start, and returns the first successful response."""
+        pages: list[bytes] = []
+
+        def request() -> bool:
+            with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{self.http}{path}") as response:
+                pages.append(response.read())
+            return bool(pages)
+
+        wait_until(f"the broker serves {path}", request)
+        return pages[0].decode()
+
     def signal(self, number: signal.Signals) -> None:
         self.process.send_signal(number)
 

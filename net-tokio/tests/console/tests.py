@@ -205,6 +205,19 @@ class Tests:
                     assert "may include" not in console.wait_for("/group?name=readers", "Total lag: 2.")
                 broker.run(f"topic produce wide -p {partition} --transaction commit", b"v" * 900_000 + b"\n")
             console.wait_for("/group?name=readers", "may include transaction markers")
+            broker.run("topic create narrow")
+            broker.run("group reset small --topic narrow --to earliest")
+            broker.run("topic produce narrow --transaction commit", b"v\n")
+            assert "may include" not in console.wait_for("/group?name=small", "Total lag: 1.")
+            console.open("/groups")
+            assert [row[1] for row in console.rows()][1:] == ["1"]
+
+    def test_first_page_of_a_new_broker_has_the_topics(self) -> None:
+        bucket = str(self.work / "bucket")
+        with self.cluster(bucket), contextlib.ExitStack() as stack:
+            for node in "456":
+                broker = stack.enter_context(Broker(self.binary, self.work, "--bucket", bucket, "--node-id", node))
+                assert "spread" in broker.first_page("/topics")
 
     def test_jobs_on_a_cluster(self) -> None:
         with self.cluster(str(self.work / "bucket")) as (console, _):

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kacrab_protocol::generated::{DescribeLogDirsRequestData, MetadataRequestData};
 use tokio::time::timeout;
 use verdict_client::Client;
-use verdict_core::cluster::{KnownBroker, NodeId};
+use verdict_core::cluster::{Departure, KnownBroker, NodeId};
 use verdict_core::error::ErrorCode;
 use verdict_core::types::TopicPartition;
 use verdict_core::wire::{Request, Response, code_name};
@@ -50,11 +50,9 @@ pub(super) type Leaders = Arc<BTreeMap<TopicPartition, NodeId>>;
 #[derive(Clone, Debug)]
 pub(super) enum ProbeResult {
     /// `was_isolated` is from before the request. The metadata also marks a drained broker as isolated.
-    Responded {
-        is_drained: bool,
-        was_isolated: bool,
-    },
-    Failed(ClusterError),
+    Responded { is_drained: bool, was_isolated: bool },
+    /// After a later departure, the failure says nothing about the broker's current process.
+    Failed { error: ClusterError, last_departure: Option<Departure> },
 }
 
 /// Turns the failure of one broker into an empty result, so that the data of the others remains.
@@ -106,18 +104,23 @@ impl ClusterClient {
 
     /// Asks all brokers at once, so that several silent ones delay a page no longer than one does.
     pub(super) async fn probe(&mut self) -> BTreeMap<NodeId, ProbeResult> {
-        let probes = self.nodes().into_iter().map(|node| {
+        let probes = self.brokers.iter().map(|broker| {
+            let (node, was_isolated, last_departure) =
+                (broker.registration.id, broker.is_isolated, broker.departure);
             let mut client = self.with_own_connections();
-            async move { (node, client.is_drained(node).await, client) }
+            async move {
+                let result = match client.is_drained(node).await {
+                    Ok(is_drained) => ProbeResult::Responded { is_drained, was_isolated },
+                    Err(error) => ProbeResult::Failed { error, last_departure },
+                };
+                (node, result, client)
+            }
         });
         let mut results = BTreeMap::new();
         for (node, result, client) in join_all(probes.collect::<Vec<_>>()).await {
             self.connections.extend(client.connections);
             self.failures.extend(client.failures);
-            let was_isolated =
-                self.brokers.iter().any(|it| it.registration.id == node && it.is_isolated);
-            let responded = |is_drained| ProbeResult::Responded { is_drained, was_isolated };
-            results.insert(node, result.map_or_else(ProbeResult::Failed, responded));
+            results.insert(node, result);
         }
         results
     }

@@ -128,7 +128,10 @@ fn routes(
 ) -> Router {
     let for_snapshot = Arc::clone(&shared);
     let for_liveness = Arc::clone(&shared);
-    let snapshot = TtlCache::new(move || BrokerSnapshot::capture(Arc::clone(&for_snapshot)));
+    let readiness = ready.clone();
+    let snapshot = TtlCache::new(move || {
+        BrokerSnapshot::capture(Arc::clone(&for_snapshot), *readiness.borrow())
+    });
     let cluster = bootstrap_info.inter_broker.clone().map(|config| {
         let shared = Arc::clone(&shared);
         let local = snapshot.clone();

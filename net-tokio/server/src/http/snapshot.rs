@@ -151,6 +151,8 @@ pub(super) struct BrokerSnapshot {
     pub(super) connected_clients: Option<Vec<ConnectedClients>>,
     /// The wall-clock time at which the scan finished.
     pub(super) wall_ms: i64,
+    /// Whether the broker was not ready when the scan began, so that it may not have known its topics.
+    pub(super) is_premature: bool,
     /// The lag of each group, in the same order as the groups.
     pub(super) group_lags: Vec<GroupLag>,
     /// The offsets of each group whose end offset only another broker knows, in the same order.
@@ -164,7 +166,10 @@ pub(super) struct BrokerSnapshot {
 
 impl BrokerSnapshot {
     /// Scans the node. Returns `None` if it does not respond in time.
-    pub(super) async fn capture(shared: Arc<ConnectionContext>) -> Option<Arc<Self>> {
+    pub(super) async fn capture(
+        shared: Arc<ConnectionContext>,
+        is_ready: bool,
+    ) -> Option<Arc<Self>> {
         let (broker_metrics, wall_ms) =
             timeout(NODE_TIMEOUT, shared.scan_metrics()).await.ok()??;
         let total_traffic =
@@ -178,6 +183,7 @@ impl BrokerSnapshot {
         .await
         .ok()??;
         let mut snapshot = Self {
+            is_premature: !is_ready,
             stale_requests,
             client_reports,
             connected_clients,
@@ -221,6 +227,7 @@ impl BrokerSnapshot {
             client_reports: Vec::new(),
             connected_clients: None,
             wall_ms,
+            is_premature: false,
             group_lags,
             remote_offsets,
             last_deleted_records: ChunkMap::new(),

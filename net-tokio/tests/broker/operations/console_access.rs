@@ -109,6 +109,14 @@ fn counts_omit_what_the_user_may_not_describe() {
 }
 
 #[test]
+fn group_of_hidden_topics_is_not_said_to_have_no_offsets() {
+    let broker = with_two_tenants(&[]);
+    broker.run("group reset own-auditors --topic bank-orders --to earliest");
+    let expected = "no committed offsets in the topics that you may describe.";
+    await_page(&broker, "/group?name=own-auditors", Some(ALICE), &[expected]);
+}
+
+#[test]
 fn hidden_transaction_is_not_reported_as_hanging() {
     let broker = with_two_tenants(&[]);
     await_page(&broker, "/", Some(ALICE), &["Transaction that you may not describe"]);

@@ -41,15 +41,19 @@ impl Broker {
     ) -> Self {
         let state = match (known.departure, probes.get(&known.registration.id)) {
             (Some(departure), _) if !known.is_member => BrokerState::Left(departure),
-            (_, Some(ProbeResult::Failed(ClusterError::Unreachable(_, reason)))) => {
-                BrokerState::NotResponding(reason.clone())
-            }
+            (
+                departure,
+                Some(ProbeResult::Failed {
+                    error: ClusterError::Unreachable(_, reason),
+                    last_departure,
+                }),
+            ) if departure == *last_departure => BrokerState::NotResponding(reason.clone()),
             (_, Some(ProbeResult::Responded { is_drained: true, .. })) => BrokerState::Drained,
             (_, Some(ProbeResult::Responded { was_isolated: true, .. })) if known.is_isolated => {
                 BrokerState::Isolated
             }
             (_, Some(ProbeResult::Responded { .. })) => BrokerState::Running,
-            (_, Some(ProbeResult::Failed(_)) | None) => BrokerState::Unknown,
+            (_, Some(ProbeResult::Failed { .. }) | None) => BrokerState::Unknown,
         };
         Self { is_own: known.registration.id == own_id, known, state }
     }
@@ -119,7 +123,8 @@ impl Broker {
             (_, departure) => {
                 let departure = departure?;
                 html! {
-                    "Broker " (id) " left the cluster " @if !departure.is_clean { "without a clean stop " }
+                    "Broker " (id) " left the cluster "
+                    @if departure.is_clean { "with a clean stop " } @else { "without a clean stop " }
                     (when(departure)) ", and has joined again."
                 }
             }
@@ -196,4 +201,20 @@ pub(super) fn list(context: &PageContext<'_>) -> Page {
         p.quiet { "Partitions: those that the broker leads, including internal ones. " (history_note(context)) }
     };
     Ok(("Brokers".to_owned(), content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_of_a_stopped_process_is_no_alarm_about_its_successor() {
+        let mut known = Broker::standalone(2, "localhost:9092", None).known;
+        let error = ClusterError::Unreachable(2, "the broker closed the connection".into());
+        let probes = BTreeMap::from([(2, ProbeResult::Failed { error, last_departure: None })]);
+        assert!(Broker::of_cluster(known.clone(), 1, &probes).is_alarming());
+        known.departure =
+            Some(Departure { wall_ms: 0, is_clean: true, count: 1, unclean_count: 0 });
+        assert!(!Broker::of_cluster(known, 1, &probes).is_alarming());
+    }
 }

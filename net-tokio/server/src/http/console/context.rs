@@ -101,8 +101,8 @@ impl<'a> PageContext<'a> {
         }
         let mut visible = snapshot.with_remote_offsets();
         let mut details = LagDetails::default();
-        if matches!(path, "/" | "/topic" | "/groups" | "/group") {
-            let read = read_lag_details(state, visitor, &visible, snapshot.wall_ms, &mut details);
+        if let Some(shown) = shown_offsets(&visible, path, &query.name) {
+            let read = read_lag_details(state, visitor, &shown, snapshot.wall_ms, &mut details);
             if timeout(EXACT_LAG_TIMEOUT, read).await.is_err() || details.has_uncounted {
                 notices.push(
                     "The lag may include transaction markers and aborted records, because the console could not read all logs."
@@ -110,7 +110,8 @@ impl<'a> PageContext<'a> {
                 );
             }
         }
-        let stalled = details.apply(&mut visible, snapshot.wall_ms);
+        let all_groups = whole.with_remote_offsets().group_figures;
+        let stalled = details.apply(&mut visible, &all_groups, snapshot.wall_ms);
         let known = state.shared.inspect(|view| (view.config().node_id, view.known_brokers()));
         let (own_id, known) = timeout(NODE_TIMEOUT, known).await.ok()??;
         let sources = Sources {
@@ -156,6 +157,11 @@ impl<'a> PageContext<'a> {
         }
     }
 
+    /// Returns the words that restrict a statement about all topics to those that the visitor may describe.
+    pub(super) const fn topic_scope(&self) -> &'static str {
+        if self.whole_broker.is_some() { "" } else { " in the topics that you may describe" }
+    }
+
     /// Returns the throughput of a topic, or of all topics that the visitor may describe.
     pub(super) fn throughput(&self, topic: Option<TopicId>) -> Vec<Throughput> {
         let visible: ChunkSet<TopicId> = self.model.topics().map(|it| it.id).collect();
@@ -182,6 +188,17 @@ async fn with_other_brokers(state: &AppState, local: Arc<BrokerSnapshot>) -> Arc
     let captured = timeout(CLUSTER_TIMEOUT, cluster.get()).await;
     let captured = captured.ok().flatten().unwrap_or(Err(ClusterError::TimedOut));
     captured.unwrap_or_else(|error| Arc::new(ClusterSnapshot::without_other_brokers(&local, error)))
+}
+
+/// Returns the metrics with only the offsets whose lag a page shows, if it shows any.
+fn shown_offsets(visible: &BrokerMetrics, path: &str, name: &str) -> Option<BrokerMetrics> {
+    let mut shown =
+        matches!(path, "/" | "/topic" | "/groups" | "/group").then(|| visible.clone())?;
+    shown.group_figures.retain(|it| path != "/group" || *it.group.id == *name);
+    for group in &mut shown.group_figures {
+        group.offsets.retain(|it| path != "/topic" || it.partition.topic.as_str() == name);
+    }
+    Some(shown)
 }
 
 async fn read_lag_details(

@@ -26,11 +26,18 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
             strong { "Total lag: " (group.lag) ". " } (lag_reason(context, group)) ". "
             "State: " (group.view.state) "."
         }
-        @if matches!(group.activity(), GroupActivity::Stalled { .. }) && group.blocked_partitions == 0 {
-            p {
-                "Check whether the consumer of a stalled partition has stopped polling, has paused the \
-                 partition, or keeps failing on a record from its committed offset on."
-            }
+        @match group.activity() {
+            _ if group.blocked_partitions > 0 => {}
+            GroupActivity::Stalled { .. } => p {
+                "A consumer that has just started, or that has waited for a transaction, advances with its next \
+                 commit. Otherwise, check whether the consumer of a stalled partition has stopped polling, has \
+                 paused the partition, or keeps failing on a record from its committed offset on."
+            },
+            GroupActivity::PartlyUnchanged { .. } => p {
+                "The records may be new, or their consumer may be busy with other partitions. If this lasts, check \
+                 whether it has paused a partition, or keeps failing on a record."
+            },
+            GroupActivity::Unchanged { .. } | GroupActivity::Unknown => {}
         }
         @if deleted > 0 {
             p.bad { "In " (count(deleted, "partition", "partitions")) ", records were deleted before the group committed them." }
@@ -41,7 +48,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
         }
         h2 { "Partitions" }
         @if rows.count() == Count::ZERO {
-            p { "The group has no assigned partitions and no committed offsets." }
+            p { "The group has no assigned partitions and no committed offsets" (context.topic_scope()) "." }
         } @else {
             (pagination("/group", &context.query, rows.count(), "partition", "partitions"))
             (partition_table(context.query.rows(rows.known()), group))
@@ -106,7 +113,7 @@ fn members(context: &PageContext<'_>, group: &Group<'_>) -> Markup {
             p { "The group has no active members." }
         } @else {
             (table("Members", &html! {
-                thead { tr { th scope="col" { "Client id" } th.number scope="col" { "Partitions" } } }
+                thead { tr { th scope="col" { "Client id" } th.number scope="col" { "Partitions" (context.topic_scope()) } } }
                 tbody { @for member in members.known().iter().take(ROWS_PER_PAGE) {
                     tr {
                         th scope="row" {

@@ -62,9 +62,9 @@ pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup
         } @else if !has_lag && group.is_incomplete {
             "The lag of some partitions is unknown"
         } @else if !group.has_topics() {
-            "No partitions are assigned"
+            "No partitions are assigned" (context.topic_scope())
         } @else if !has_lag {
-            "Caught up"
+            "Caught up" (context.topic_scope())
         } @else if state != "Stable" {
             "Rebalancing (" (state) ")"
         } @else if super::applications::keeps_rebalancing(context, &group.view.id) {
@@ -77,7 +77,7 @@ pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup
             "It has active members"
         }
         @if let GroupActivity::Stalled { partitions: stalled, ms } = activity {
-            ". " strong { "Stalled" } " in " (partitions(stalled))
+            ". " strong { "Stalled" } " in " (stalled.of("partition", "partitions"))
             ", where records are waiting and its offset has not advanced for " (duration(ms))
         } @else if let GroupActivity::PartlyUnchanged { partitions: unchanged, ms } = activity {
             ". In " (partitions(unchanged)) " with a lag, its offset has not advanced for " (duration(ms))

@@ -44,7 +44,11 @@ pub(super) fn html_response(
 
 /// Returns the page of a broker that cannot show its state.
 pub(super) fn unavailable(uri: &Uri, is_ready: bool) -> Response {
-    let message = if is_ready { "The broker is not responding" } else { "The broker is starting" };
+    let message = if is_ready {
+        "The broker is not responding"
+    } else {
+        "The broker is starting or shutting down"
+    };
     let content = html! { h1 { (message) } p { "Reload this page in a moment." } };
     html_response(uri, StatusCode::SERVICE_UNAVAILABLE, message, &content, "", None)
 }

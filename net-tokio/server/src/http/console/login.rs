@@ -89,8 +89,8 @@ pub(super) async fn admit(
     next: Next,
 ) -> Response {
     let is_ready = *state.ready.borrow();
-    // A starting broker does not know its users and ACLs yet.
-    if state.bootstrap_info.has_authorizer && !is_ready {
+    // A starting broker does not know its topics, users and ACLs yet.
+    if !is_ready {
         return unavailable(request.uri(), is_ready);
     }
     let identified = timeout(NODE_TIMEOUT, identify(&state, &rules, peer, request.headers())).await;

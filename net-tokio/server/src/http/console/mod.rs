@@ -42,6 +42,8 @@ mod state;
 mod topics;
 mod transactions;
 
+use std::sync::Arc;
+
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{StatusCode, Uri};
@@ -56,7 +58,8 @@ use self::layout::{html_response, unavailable};
 use self::login::Visitor;
 use self::permissions::AccessRulesCache;
 use self::query::PageQuery;
-use super::AppState;
+use super::snapshot::BrokerSnapshot;
+use super::{AppState, ttl_cache};
 
 const STYLE: &str = include_str!("style.css");
 
@@ -99,15 +102,26 @@ async fn unknown_path(uri: Uri) -> Response {
     html_response(&uri, StatusCode::NOT_FOUND, "Not found", &content, "", None)
 }
 
+/// Returns a snapshot of a broker that is ready. The cache may still have one from its start.
+async fn current_snapshot(state: &AppState) -> Option<Arc<BrokerSnapshot>> {
+    while *state.ready.borrow() {
+        let snapshot = state.snapshot.get().await.flatten()?;
+        if !snapshot.is_premature {
+            return Some(snapshot);
+        }
+        tokio::time::sleep(ttl_cache::TTL).await;
+    }
+    None
+}
+
 async fn respond(state: &AppState, visitor: &Visitor, uri: &Uri, page: PageRenderer) -> Response {
-    let is_ready = *state.ready.borrow();
-    let Some(local) = state.snapshot.get().await.flatten().filter(|_| is_ready) else {
-        return unavailable(uri, is_ready);
+    let Some(local) = current_snapshot(state).await else {
+        return unavailable(uri, *state.ready.borrow());
     };
     let wall_ms = local.wall_ms;
     let query = PageQuery::parse(uri.query().unwrap_or(""));
     let Some(context) = PageContext::new(state, visitor, local, uri.path(), query).await else {
-        return unavailable(uri, is_ready);
+        return unavailable(uri, *state.ready.borrow());
     };
     let notices = html! { @for notice in &context.notices { p.quiet { (notice) } } };
     let (status, title, content) = match page(&context) {

@@ -202,7 +202,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
             } @else {
                 p.good {
                     strong { "No lag." }
-                    " Every group has committed up to the end of its partitions."
+                    " Every group has committed up to the end of its partitions" (context.topic_scope()) "."
                 }
             }
         }

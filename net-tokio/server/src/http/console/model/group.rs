@@ -16,8 +16,8 @@ use crate::http::snapshot::{GroupLag, known_lag, needs_offset, share_partitions,
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) enum GroupActivity {
     /// Records are waiting in these partitions, and none of their offsets has changed for this time.
-    Stalled { partitions: usize, ms: i64 },
-    /// The same, but it is unknown for how long the records have been waiting.
+    Stalled { partitions: Count, ms: i64 },
+    /// The same, but [the consumers may be healthy](Stall::Possible).
     PartlyUnchanged { partitions: usize, ms: i64 },
     /// No offset has changed for this time.
     Unchanged { ms: i64 },
@@ -164,7 +164,9 @@ impl<'a> Group<'a> {
             stalls.map(|(_, ms)| ms)
         };
         if let Some(ms) = with(Stall::Confirmed).min() {
-            return GroupActivity::Stalled { partitions: with(Stall::Confirmed).count(), ms };
+            let is_exact = with(Stall::Possible).next().is_none() && !self.is_incomplete;
+            let partitions = Count::new(with(Stall::Confirmed).count() as u64, is_exact);
+            return GroupActivity::Stalled { partitions, ms };
         }
         if let Some(ms) = with(Stall::Possible).min() {
             return GroupActivity::PartlyUnchanged {

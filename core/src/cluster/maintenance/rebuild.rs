@@ -224,7 +224,13 @@ impl<'a> LogRebuilder<'a> {
         let mut next = offsets.start;
         if next < unsaved.start {
             let (offsets, saved) = (next..unsaved.start, self.saved.as_ref());
-            analysis.on_gap(&Gap { offsets, may_have_marker: true, commits_max: u64::MAX, saved });
+            analysis.on_gap(&Gap {
+                offsets,
+                may_have_marker: true,
+                commits_max: u64::MAX,
+                quarantines: false,
+                saved,
+            });
         }
         let lost_aborts = self.state.aborted.iter().filter(|it| offsets.contains(&it.last_offset));
         for aborted in Vec::from_iter(lost_aborts.cloned()) {
@@ -239,7 +245,13 @@ impl<'a> LogRebuilder<'a> {
         } else {
             self.pass_saved_state(analysis);
             let commits_max = unsaved.end.abs_diff(unsaved.start);
-            let gap = Gap { offsets: unsaved, may_have_marker: true, commits_max, saved: None };
+            let gap = Gap {
+                offsets: unsaved,
+                may_have_marker: true,
+                commits_max,
+                quarantines: true,
+                saved: None,
+            };
             self.end_transactions(analysis.on_gap(&gap), offsets.end)
         };
         self.fill(next..commits_start);

@@ -351,7 +351,13 @@ fn gap_of<'a>(range: &DamagedRange, saved: Option<&'a Partition>) -> Gap<'a> {
     let may_have_marker =
         offsets > 1 || (offsets == 1 && (is_size_unknown || bytes == MARKER_BYTES));
     // An ABORT marker would need an offset too.
-    Gap { offsets: range.offsets.clone(), may_have_marker, commits_max: u64::MAX, saved }
+    Gap {
+        offsets: range.offsets.clone(),
+        may_have_marker,
+        commits_max: u64::MAX,
+        quarantines: false,
+        saved,
+    }
 }
 
 fn gap_starts(damaged: &[(SegmentSpan, DamagedRange)]) -> ChunkSet<Offset> {

@@ -14,7 +14,8 @@
 //! | They show an abort, or nothing. | ends with an abort, so aborted records never become visible |
 //!
 //! It also continues if the gap cannot have held a marker, or if the producer's next marker has the same
-//! decision and precedes the next gap.
+//! decision and precedes the next gap. A transaction that may have committed shares a later abort only if the
+//! repair would hide it in the same way.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -35,6 +36,8 @@ pub struct Gap<'a> {
     pub may_have_marker: bool,
     /// The number of new COMMIT markers that fit. The outcome of a further commit counts as unknown.
     pub commits_max: u64,
+    /// Whether the repair quarantines the batches of an unknown outcome, instead of leaving them as aborted.
+    pub quarantines: bool,
     /// A state of the partition that was saved after these offsets were written.
     pub saved: Option<&'a Partition>,
 }
@@ -157,8 +160,8 @@ impl<'a> GapAnalysis<'a> {
         let mut commits_left = gap.commits_max;
         for (producer_id, mut run) in core::mem::take(&mut self.open) {
             run.is_affected |= !gap.offsets.is_empty();
-            let needs_marker = |it: &TxnDecision| self.next_decision(producer_id, gap) != Some(*it);
-            let decision = self.decide(&run, gap).filter(needs_marker).map(|decision| {
+            let must_end = |it: &TxnDecision| !self.shares_next_marker(&run, gap, *it);
+            let decision = self.decide(&run, gap).filter(must_end).map(|decision| {
                 let fits = decision == TxnDecision::Commit && commits_left > 0;
                 commits_left -= u64::from(fits);
                 if fits { TxnDecision::Commit } else { TxnDecision::Abort }
@@ -195,6 +198,20 @@ impl<'a> GapAnalysis<'a> {
             OpenTxnOutcome::Committed => Some(TxnDecision::Commit),
             OpenTxnOutcome::Unknown => Some(TxnDecision::Abort),
         }
+    }
+
+    /// Returns whether the producer's next marker has the effect of ending a transaction in a gap.
+    fn shares_next_marker(
+        &self,
+        run: &TransactionRun,
+        gap: &Gap<'_>,
+        decision: TxnDecision,
+    ) -> bool {
+        let LogEvidence { partition, history, .. } = self.evidence;
+        let needs_quarantine = gap.quarantines
+            && decision == TxnDecision::Abort
+            && history.may_have_committed(partition, (run.producer_id, run.epoch));
+        !needs_quarantine && self.next_decision(run.producer_id, gap) == Some(decision)
     }
 
     /// Returns the decision of a producer's first marker between this gap and the next.
@@ -328,6 +345,7 @@ mod tests {
                         offsets: at..at + 1,
                         may_have_marker,
                         commits_max: 1,
+                        quarantines: false,
                         saved: None,
                     });
                 }
@@ -371,7 +389,13 @@ mod tests {
         let (history, markers, gap_starts) = &Default::default();
         let mut analysis =
             GapAnalysis::new(LogEvidence { partition, history, markers, gap_starts });
-        let gap = Gap { offsets: 0..1, may_have_marker: true, commits_max: 1, saved: Some(&saved) };
+        let gap = Gap {
+            offsets: 0..1,
+            may_have_marker: true,
+            commits_max: 1,
+            quarantines: false,
+            saved: Some(&saved),
+        };
         analysis.on_gap(&gap);
         analysis.on_saved_state(&saved, 1);
         analysis.on_batch(&header(1), None);

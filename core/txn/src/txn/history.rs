@@ -194,6 +194,20 @@ impl TxnHistory {
         self.complete.contains(&(producer_id, 0))
     }
 
+    /// Returns false if the logs rule out that a producer has committed its batches of this epoch.
+    pub(super) fn may_have_committed(
+        &self,
+        partition: &TopicPartition,
+        producer: ProducerKey,
+    ) -> bool {
+        match self.bumped.get(&producer) {
+            Some(decision) => *decision == TxnDecision::Commit,
+            None => {
+                !self.complete.contains(&producer) || self.counts(partition, producer).commits > 0
+            }
+        }
+    }
+
     /// Returns the outcome of a producer's batches that have no marker before the lost offsets, which
     /// end at `lost_end`.
     #[must_use]

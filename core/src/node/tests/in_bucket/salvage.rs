@@ -549,6 +549,35 @@ fn transaction_that_both_a_partition_and_the_coordinator_have_lost_is_listed() {
     assert!(report.transactions.iter().any(|it| it.producer_id == producer.0), "{report:?}");
 }
 
+/// Loses the marker of a transaction that an aborted one follows, and returns whether its record is listed as lost.
+fn is_listed_before_an_abort(
+    flavour: TxnFlavour,
+    decision: TxnDecision,
+    has_history: bool,
+) -> bool {
+    let mut transactions = Transactions::start(flavour);
+    for decision in [decision, ABORT] {
+        transactions.write();
+        transactions.end(decision);
+    }
+    let (id, end) = transactions.coordinator_log();
+    transactions.stop_without(2..3);
+    transactions.overwrite(id, 0..if has_history { 0 } else { end });
+    let report = transactions.cluster.repair_and_start();
+    assert_eq!(transactions.cluster.read("t-0", 0), [0]);
+    report.lost.iter().any(|it| it.partition.to_string() == "t-0" && it.offsets.contains(&1))
+}
+
+#[test]
+fn unknown_outcome_before_an_abort_is_listed_as_lost() {
+    assert!([TV2, CLASSIC].into_iter().all(|it| is_listed_before_an_abort(it, COMMIT, false)));
+}
+
+#[test]
+fn known_abort_before_an_abort_is_not_listed_as_lost() {
+    assert!(!is_listed_before_an_abort(TV2, ABORT, true));
+}
+
 /// Opens a transaction in `t-0` and `t-1` after a committed one, and repairs the bucket after the
 /// coordinator has lost its last records.
 fn open_without_coordinator_records(flavour: TxnFlavour, lost: i64) -> Transactions {

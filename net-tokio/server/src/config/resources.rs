@@ -25,7 +25,7 @@ const JOURNAL_MAX: &str = "verdict.journal.max.bytes";
 
 const REQUEST_MAX: &str = "socket.request.max.bytes";
 const DECOMPRESSED_MAX: &str = "max.decompressed.message.bytes";
-/// The shares that a request or a decompressed batch can take. Only one at a time can be so large.
+/// The shares that a request can take. Only one at a time can be so large.
 const REQUEST_SHARES: u64 = 2;
 
 const BUFFER_SIZES: [&str; 7] = [
@@ -91,14 +91,19 @@ pub(super) fn divide_memory(broker: &mut BrokerConfig, limit: u64) -> Vec<String
         broker.given.contains("verdict.journal.bytes") && !broker.given.contains(JOURNAL_MAX);
     for name in BUFFER_SIZES {
         let size: u64 = broker.get(name).and_then(|size| size.parse().ok()).unwrap_or(0);
-        let share = if name == DECOMPRESSED_MAX { share * REQUEST_SHARES } else { share };
+        // A record can fill a decompressed batch. A lower limit would reject it with INVALID_RECORD.
+        let share = if name == DECOMPRESSED_MAX {
+            2 * request_bytes_max(broker, Some(limit))
+        } else {
+            share
+        };
         if name == REQUEST_MAX && !broker.given.contains(name) {
             // It closes the connection. A request that only exceeds the memory gets an error instead.
         } else if !broker.given.contains(name) && size > share {
             broker
                 .set(name, &share.to_string())
                 .expect("the share is between the minimum and the default");
-        } else if size > limit / 4 {
+        } else if broker.given.contains(name) && size > limit / 4 {
             warnings.push(format!(
                 "{name}: {size} is more than a quarter of the memory limit of {limit} bytes, so the \
                  broker may run out of memory; remove the property to derive it from that limit"
@@ -224,6 +229,20 @@ mod tests {
             matches!(&warnings[..], [only] if only.starts_with("verdict.cache.bytes: ")),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn derived_limit_on_a_record_is_that_of_a_decompressed_batch() {
+        for request_max in [None, Some("41943040")] {
+            let mut broker = BrokerConfig::default();
+            if let Some(bytes) = request_max {
+                broker.set(REQUEST_MAX, bytes).unwrap();
+            }
+            assert_eq!(divide_memory(&mut broker, 256 * MIB), [""; 0]);
+            broker.limits.request_bytes = request_bytes_max(&broker, Some(256 * MIB));
+            let batch_max = verdict_core::request_memory::Budgets::new(&broker).work_max();
+            assert_eq!(usize::try_from(broker.max_decompressed_message_bytes), Ok(batch_max));
+        }
     }
 
     #[test]

@@ -17,8 +17,8 @@ const CONTROL_FLAG: u8 = 0x20;
 pub(super) enum BatchId {
     /// No two records of the workload have the same content.
     Record { offset: Offset, crc: u32 },
-    /// The markers in different partitions can be equal.
-    Marker { offset: Offset, producer_id: ProducerId },
+    /// The markers of one transaction in different partitions can be equal.
+    Marker { offset: Offset, producer: (ProducerId, i16) },
 }
 
 impl BatchId {
@@ -43,7 +43,9 @@ impl BatchId {
         if batch[22] & CONTROL_FLAG == 0 {
             return Some(Self::Record { offset, crc });
         }
-        Some(Self::Marker { offset, producer_id: i64::from_be_bytes(field(batch, 43)?) })
+        let producer =
+            (i64::from_be_bytes(field(batch, 43)?), i16::from_be_bytes(field(batch, 51)?));
+        Some(Self::Marker { offset, producer })
     }
 }
 
@@ -58,6 +60,17 @@ pub(super) fn batches_in<'a>(objects: impl IntoIterator<Item = &'a [u8]>) -> Chu
         found.extend((0..object.len()).filter_map(|position| BatchId::parse(&object[position..])));
     }
     found
+}
+
+/// Returns the intact batches of an object that have an older leader epoch than its newest.
+pub(super) fn inherited_batches_in(object: &[u8]) -> impl Iterator<Item = BatchId> {
+    let with_epoch = |position: usize| {
+        let bytes = &object[position..];
+        Some((BatchId::parse(bytes)?, i32::from_be_bytes(field(bytes, 12)?)))
+    };
+    let batches: Vec<_> = (0..object.len()).filter_map(with_epoch).collect();
+    let newest = batches.iter().map(|(_, epoch)| *epoch).max();
+    batches.into_iter().filter(move |(_, epoch)| Some(*epoch) < newest).map(|(id, _)| id)
 }
 
 /// Returns the end of the first run of adjacent batches that ends at or after `position`. Outside a

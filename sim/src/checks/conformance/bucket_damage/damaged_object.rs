@@ -6,7 +6,7 @@ use bytes::Bytes;
 use verdict_collections::ChunkSet;
 use verdict_core::in_memory::InMemoryBucket;
 
-use super::copies::{BatchId, batches_in, end_of_run};
+use super::copies::{BatchId, batches_in, end_of_run, inherited_batches_in};
 use super::workload::pick;
 use crate::checks::conformance::bucket_objects::ObjectKind;
 use crate::env::Env;
@@ -31,11 +31,13 @@ pub(super) struct DamagedObject {
     pub(super) original: Bytes,
     change: Change,
     position: usize,
+    /// Whether it has the content of a layer of another incarnation.
+    has_foreign_layer: bool,
 }
 
 impl fmt::Display for DamagedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key, kind, original, change, position } = self;
+        let Self { key, kind, original, change, position, .. } = self;
         write!(f, "{kind:?} {key}, {change:?} at byte {position} of {}", original.len())
     }
 }
@@ -59,6 +61,7 @@ impl DamagedObject {
         }
         let change = changes[pick(env, changes.len())];
         let mut bytes = original.to_vec();
+        let mut has_foreign_layer = false;
         match change {
             Change::Deleted => {}
             Change::BitFlipped => bytes[position] ^= 1 << pick(env, 8),
@@ -67,14 +70,20 @@ impl DamagedObject {
                 bytes[start..original.len().min(start + SECTOR_BYTES)].fill(0);
             }
             Change::Truncated => bytes.truncate(position),
-            Change::Misdirected => bytes = bucket.objects[others[pick(env, others.len())]].to_vec(),
+            Change::Misdirected => {
+                let source = others[pick(env, others.len())];
+                let [own, other] =
+                    [&key, source].map(|it| it.rsplit_once('/').map(|(owner, _)| owner));
+                has_foreign_layer = kind == ObjectKind::Layer && own != other;
+                bytes = bucket.objects[source].to_vec();
+            }
         }
         if change == Change::Deleted {
             bucket.objects.remove(&key);
         } else {
             bucket.objects.insert(key.clone(), bytes.into());
         }
-        Self { key, kind, original, change, position }
+        Self { key, kind, original, change, position, has_foreign_layer }
     }
 
     /// Returns the objects that may overwrite one of this kind. That is detected only if an object
@@ -97,6 +106,16 @@ impl DamagedObject {
 
     /// Returns the batches that have an intact copy in the bucket.
     pub(super) fn copies_in(&self, bucket: &InMemoryBucket) -> ChunkSet<BatchId> {
+        // A layer can have batches that were never committed. Once its incarnation is collected, nothing
+        // shows which of its own batches those are, and a later leader may have reused their offsets.
+        if self.has_foreign_layer {
+            let others = bucket.objects.iter().filter(|(key, _)| **key != self.key);
+            let mut copies = batches_in(others.map(|(_, object)| &object[..]));
+            copies.extend(
+                bucket.objects.get(&self.key).into_iter().flat_map(|it| inherited_batches_in(it)),
+            );
+            return copies;
+        }
         // Outside a segment, the bytes before a batch name its partition, and the sector may have held them.
         let hides_partitions = self.change == Change::SectorZeroed && !self.kind.has_segments();
         batches_in(bucket.objects.iter().flat_map(|(key, object)| {

@@ -133,11 +133,11 @@ impl Repaired<'_> {
         damaged: &DamagedObject,
         copies: &ChunkSet<BatchId>,
     ) -> bool {
-        let Some(marker @ BatchId::Marker { offset, producer_id }) = batch.marker else {
+        let Some(marker @ BatchId::Marker { offset, producer }) = batch.marker else {
             return false;
         };
         // A coordinator that has moved may write a marker again.
-        let original = BatchId::Marker { offset: offset - 1, producer_id };
+        let original = BatchId::Marker { offset: offset - 1, producer };
         let has_marker = |log: &&WrittenLog| {
             let mut markers = log.values().filter_map(|other| other.marker);
             markers.any(|it| it == marker || (it == original && !log.contains_key(&offset)))

@@ -269,7 +269,7 @@ impl Workload {
             for written in log.values_mut().filter(|it| it.transaction == transaction) {
                 check_that("a marker follows the end of a transaction", has_marker)?;
                 written.marker =
-                    Some(BatchId::Marker { offset: end - 1, producer_id: producer.id });
+                    Some(BatchId::Marker { offset: end - 1, producer: (producer.id, epoch) });
                 written.is_visible = committed;
             }
         }

@@ -5,6 +5,9 @@
 //! in `snappy-java` ("xerial") framing or one raw block. LZ4 is the frame format with independent
 //! blocks, as read by Kafka's `Lz4BlockInputStream`.
 
+#[cfg(feature = "protocol")]
+extern crate std;
+
 use alloc::vec::Vec;
 
 use bytes::Buf;
@@ -98,12 +101,43 @@ pub(super) fn decompress(
     }
 }
 
+/// Makes room for an output of `bytes`. A vector would double its capacity past `capacity_max`, and copy
+/// the largest output for the sake of one more byte.
+fn reserve(out: &mut Vec<u8>, bytes: usize, capacity_max: usize) {
+    if bytes > out.capacity() {
+        let capacity = out.capacity().saturating_mul(2).min(capacity_max).max(bytes);
+        out.reserve_exact(capacity - out.len());
+    }
+}
+
+/// Appends a whole stream to `out`.
+#[cfg(feature = "protocol")]
+fn read_stream(
+    mut stream: impl std::io::Read,
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), DecompressError> {
+    use std::io::Read;
+
+    const READ_BYTES_MIN: usize = 1 << 10;
+    while out.len() < limit {
+        reserve(out, limit.min(out.len() + READ_BYTES_MIN), limit);
+        let room = limit.min(out.capacity()) - out.len();
+        let read = stream.by_ref().take(room as u64).read_to_end(out);
+        if read.map_err(|_| DecompressError::Corrupt)? < room {
+            return Ok(());
+        }
+    }
+    match stream.read(&mut [0]) {
+        Ok(0) => Ok(()),
+        Ok(_) => Err(DecompressError::TooLarge),
+        Err(_) => Err(DecompressError::Corrupt),
+    }
+}
+
 /// Reads every frame. The thread keeps its context, because creating one takes longer than decoding a small batch.
 #[cfg(feature = "protocol")]
 fn zstd(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-    extern crate std;
-    use std::io::Read;
-
     use zstd::zstd_safe::DCtx;
 
     /// One batch with a large window must not leave that memory with the thread.
@@ -115,11 +149,7 @@ fn zstd(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
     let mut context = CONTEXT.take().unwrap_or_default();
     let mut out = Vec::new();
     let decoder = zstd::stream::read::Decoder::with_context(compressed, &mut context);
-    let allowed = (limit as u64).saturating_add(1);
-    decoder.take(allowed).read_to_end(&mut out).map_err(|_| DecompressError::Corrupt)?;
-    if out.len() > limit {
-        return Err(DecompressError::TooLarge);
-    }
+    read_stream(decoder, limit, &mut out)?;
     if context.sizeof() <= KEPT_BYTES_MAX {
         CONTEXT.set(Some(context));
     }
@@ -130,19 +160,11 @@ fn zstd(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
 /// also read every member, so records in a later one must be validated.
 #[cfg(feature = "protocol")]
 fn gzip(compressed: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-    extern crate std;
-    use std::io::Read;
-
     const MAGIC: &[u8] = &[0x1f, 0x8b];
     let mut out = Vec::new();
     let mut decoder = flate2::bufread::GzDecoder::new(compressed);
     loop {
-        let allowed = (limit - out.len()) as u64;
-        let mut member = (&mut decoder).take(allowed.saturating_add(1));
-        member.read_to_end(&mut out).map_err(|_| DecompressError::Corrupt)?;
-        if out.len() > limit {
-            return Err(DecompressError::TooLarge);
-        }
+        read_stream(&mut decoder, limit, &mut out)?;
         let rest = *decoder.get_ref();
         if !rest.starts_with(MAGIC) {
             return Ok(out);
@@ -183,6 +205,7 @@ fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), Dec
     if start.saturating_add(claimed) > limit {
         return Err(DecompressError::TooLarge);
     }
+    reserve(out, start + claimed, limit);
     out.resize(start + claimed, 0);
     let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
     snap::raw::Decoder::new().decompress(block, target).map_err(|_| DecompressError::Corrupt)?;
@@ -276,6 +299,8 @@ fn lz4(mut rest: &[u8], limit: usize, framing: Framing) -> Result<Vec<u8>, Decom
         } else if out.len().saturating_add(length) > limit {
             return Err(DecompressError::TooLarge);
         } else {
+            let end = out.len() + length;
+            reserve(&mut out, end, limit);
             out.extend_from_slice(block);
         }
     }
@@ -298,7 +323,13 @@ fn lz4_block(
     if capacity > LZ4_UNMEASURED_BYTES_MAX {
         capacity = capacity.min(lz4_decompressed_size(block).ok_or(DecompressError::Corrupt)?);
     }
-    out.resize(start.saturating_add(capacity), 0);
+    // An unmeasured block may turn out to be smaller.
+    let (end, end_max) = (start + capacity, limit.saturating_add(LZ4_UNMEASURED_BYTES_MAX));
+    if end > end_max {
+        return Err(DecompressError::TooLarge);
+    }
+    reserve(out, end, end_max);
+    out.resize(end, 0);
     let target = out.get_mut(start..).ok_or(DecompressError::Corrupt)?;
     let written =
         lz4_flex::block::decompress_into(block, target).map_err(|_| DecompressError::Corrupt)?;
@@ -410,6 +441,15 @@ mod tests {
                 Err(DecompressError::TooLarge),
                 "{codec:?}"
             );
+        }
+    }
+
+    #[test]
+    fn no_codec_doubles_its_buffer_past_the_limit() {
+        const LIMIT: usize = 300_000;
+        for (codec, with) in CODECS {
+            let out = decompress(codec, &compress(codec, with, &vec![7; LIMIT]), LIMIT).unwrap();
+            assert!(out.capacity() <= LIMIT + LZ4_UNMEASURED_BYTES_MAX, "{codec:?}");
         }
     }
 

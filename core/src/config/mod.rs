@@ -348,11 +348,12 @@ impl BrokerConfig {
         let bounded = bounded.filter_map(|key| {
             let is_within =
                 key.bounds(self)?.contains(&self.get(key.broker_synonym)?.parse().ok()?);
-            Some((
-                is_within,
-                key.broker_synonym,
-                "must be between the min and max properties for it",
-            ))
+            let rule = if key.name.starts_with("share.") {
+                "must be between its group.share.min.* and group.share.max.* properties"
+            } else {
+                "must be between its group.streams.min.* and group.streams.max.* properties"
+            };
+            Some((is_within, key.broker_synonym, rule))
         });
         bounded.chain([
             (

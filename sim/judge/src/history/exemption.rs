@@ -180,7 +180,8 @@ exemptions! {
                 record of the coordinator have no copy, and it does not use the sources of a compaction that \
                 a checkpoint has committed, or a truncated result that it cannot tell from them. \
                 A lost batch before the marker suffices if the coordinator has logged an abort of that \
-                producer, whose marker may have no batches in that log or may precede its start.",
+                producer, whose marker may have no batches in that log or may precede its start. \
+                If a layer has the content of another incarnation, it need not use the batches with the newest leader epoch.",
         reason: "No copy remains, or none that rules out an abort."
     }
     CrashLeftovers = "crash-leftovers" {

@@ -172,7 +172,9 @@ fn record_browser_rejects_the_password_of_a_listener_that_requires_a_certificate
             ("KAFKA_SSL_TRUSTSTORE_TYPE", "PEM"),
             ("KAFKA_SSL_TRUSTSTORE_LOCATION", &path("ca.pem")),
         ]);
-        // A secured listener opens only after its dynamic configuration has been applied.
+        // A correct password gets no 401 while the listener still waits for its dynamic configuration.
+        let first = broker.get("/", Some(ALICE));
+        assert!(is_rejected || !first.starts_with("HTTP/1.1 401"), "{first}");
         await_page(&broker, "/ready", None, &["HTTP/1.1 200"]);
         let page = broker.get("/records?name=orders", Some(ALICE));
         assert_eq!(page.starts_with("HTTP/1.1 401"), is_rejected, "{page}");

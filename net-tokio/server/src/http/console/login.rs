@@ -50,6 +50,8 @@ impl Visitor {
 pub(super) enum LoginError {
     UnknownHost,
     Unauthenticated,
+    /// No listener with passwords has its dynamic configuration yet.
+    ListenersBlocked,
 }
 
 impl LoginError {
@@ -59,6 +61,10 @@ impl LoginError {
             Self::UnknownHost => (
                 StatusCode::FORBIDDEN,
                 html! { p.bad { "To use this host name for the console, add it to verdict.console.hosts." } },
+            ),
+            Self::ListenersBlocked => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                html! { p { "The broker cannot check passwords yet. Reload this page in a moment. If this lasts, " code { "/ready" } " has the cause." } },
             ),
             Self::Unauthenticated => (
                 StatusCode::UNAUTHORIZED,
@@ -124,7 +130,7 @@ async fn identify(
     let login = if !info.has_authorizer {
         Ok(Principal::anonymous())
     } else if is_known_host {
-        authenticate(state, peer, headers).await.ok_or(LoginError::Unauthenticated)
+        authenticate(state, peer, headers).await
     } else {
         Err(LoginError::UnknownHost)
     };
@@ -144,30 +150,32 @@ async fn authenticate(
     state: &AppState,
     peer: SocketAddr,
     headers: &HeaderMap,
-) -> Option<Principal> {
-    let (user, password) = basic_credentials(headers)?;
+) -> Result<Principal, LoginError> {
+    let (user, password) = basic_credentials(headers).ok_or(LoginError::Unauthenticated)?;
     let states = state.listeners.borrow().clone();
-    let open = states.listeners.iter().enumerate().filter(|(index, _)| states.is_open(*index));
     // The console cannot ask for the second factor of a listener that requires a certificate.
-    let open = open.filter(|(_, it)| {
+    let usable = states.listeners.iter().enumerate().filter(|(_, it)| {
         it.security.tls.as_ref().is_none_or(|tls| !tls.requires_client_certificate())
     });
-    let mechanisms: Vec<_> = open
-        .filter_map(|(_, it)| it.security.sasl.as_ref())
-        .flat_map(|sasl| &sasl.mechanisms)
-        .collect();
+    let with_sasl = usable.filter_map(|(index, it)| Some((index, it.security.sasl.as_ref()?)));
+    let (open, blocked): (Vec<_>, Vec<_>) =
+        with_sasl.partition(|(index, _)| states.is_open(*index));
+    if open.is_empty() && !blocked.is_empty() {
+        return Err(LoginError::ListenersBlocked);
+    }
+    let mechanisms: Vec<_> = open.iter().flat_map(|(_, sasl)| &sasl.mechanisms).collect();
     for mechanism in mechanisms {
         let stored = match mechanism.scram() {
             Some(scram) => state.shared.credential(scram, &user).await,
             None => None,
         };
         if mechanism.accepts_password(&user, &password, stored.as_ref()) {
-            return Some(Principal::user(&user));
+            return Ok(Principal::user(&user));
         }
     }
     tracing::warn!(%peer, user, "console authentication failed");
     tokio::time::sleep(FAILED_LOGIN_DELAY).await;
-    None
+    Err(LoginError::Unauthenticated)
 }
 
 /// Any web site can point its own DNS name at this address, and then read the pages in a visitor's

@@ -191,7 +191,7 @@ impl RecordList<'_> {
                 }
             }
             @if *unread_partitions > 0 && !is_search {
-                p { "This page has reached its limit before " (count(*unread_partitions, "partition", "partitions")) ". Their records are on later pages." }
+                p { "This page has reached its limit. The records of " (count(*unread_partitions, "partition", "partitions")) " are on later pages." }
             }
         }
     }

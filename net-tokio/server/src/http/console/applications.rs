@@ -1,6 +1,6 @@
 //! The sections of the overview about applications.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::api::{ClientProtection, ClientReport, ClientReportKind};
 
 use super::context::{PageContext, WholeBroker};
@@ -11,7 +11,7 @@ const WRITERS_MAX: usize = 5;
 const PROBLEMS_MAX: usize = 20;
 const CLIENTS_MAX: usize = 20;
 
-pub(super) fn section(context: &PageContext<'_>) -> Markup {
+pub(super) fn section(context: &PageContext<'_>) -> Html {
     let mut problems: Vec<_> =
         context.model.client_reports().iter().filter_map(|it| problem(context, it)).collect();
     for ((group, topic), offsets) in context.model.unread_deletions() {
@@ -35,7 +35,7 @@ pub(super) fn section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders the clients that have written the most.
-pub(super) fn writers(context: &PageContext<'_>) -> Markup {
+pub(super) fn writers(context: &PageContext<'_>) -> Html {
     let mut writers: Vec<_> = context
         .model
         .client_reports()
@@ -61,7 +61,7 @@ pub(super) fn writers(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders which clients of this broker are protected against late requests.
-pub(super) fn protections(broker: &WholeBroker<'_>) -> Markup {
+pub(super) fn protections(broker: &WholeBroker<'_>) -> Html {
     html! {
         section aria-labelledby="protections" {
             h2 id="protections" { "Protection against late requests" }
@@ -107,11 +107,11 @@ pub(super) fn keeps_rebalancing(context: &PageContext<'_>, group: &str) -> bool 
     })
 }
 
-fn link(page: &str, name: &str) -> Markup {
+fn link(page: &str, name: &str) -> Html {
     html! { a href=(detail_url(page, name)) { bdi { (display_name(name)) } } }
 }
 
-fn problem(context: &PageContext<'_>, report: &ClientReport) -> Option<Markup> {
+fn problem(context: &PageContext<'_>, report: &ClientReport) -> Option<Html> {
     let ClientReport { object, count, clients, .. } = report;
     let ago = duration(context.model.wall_ms.saturating_sub(report.last_ms).max(0));
     Some(match report.kind {

@@ -1,7 +1,7 @@
 //! Shows the transactions that block `read_committed` consumers: their owner, what will happen to
 //! them, and the command that aborts them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_collections::{ChunkMap, IndirectSort};
 use verdict_core::api::ClientReportKind;
 use verdict_core::node::BlockedPartition;
@@ -73,7 +73,7 @@ impl<'a> BlockingTransaction<'a> {
     }
 
     /// Renders the transaction as a card with a heading.
-    pub(super) fn card(&self, context: &PageContext<'_>) -> Markup {
+    pub(super) fn card(&self, context: &PageContext<'_>) -> Html {
         html! {
             article class="hold" {
                 h3 {
@@ -90,7 +90,7 @@ impl<'a> BlockingTransaction<'a> {
     }
 
     /// Renders the blocked partitions, the age of the transaction and how to end it.
-    pub(super) fn details(&self, context: &PageContext<'_>) -> Markup {
+    pub(super) fn details(&self, context: &PageContext<'_>) -> Html {
         let now_ms = context.model.wall_ms;
         let producer = &self.partitions[0].producer;
         html! {
@@ -142,7 +142,7 @@ impl<'a> BlockingTransaction<'a> {
     }
 
     /// Renders the next step for a transaction that its coordinator does not know.
-    fn hanging(&self, context: &PageContext<'_>) -> Markup {
+    fn hanging(&self, context: &PageContext<'_>) -> Html {
         html! {
             p {
                 strong { "This transaction will not end by itself. " }
@@ -161,7 +161,7 @@ impl<'a> BlockingTransaction<'a> {
 }
 
 /// Renders what will happen to an open transaction, and the command that aborts it.
-pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Markup {
+pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Html {
     let now_ms = context.model.wall_ms;
     if open.state != TxnState::Ongoing {
         return html! {
@@ -218,7 +218,7 @@ pub(super) fn next_step(open: &OpenTransaction, context: &PageContext<'_>) -> Ma
 
 /// Renders a `verdict txn abort` command for copying. Option names are not wrapped across
 /// lines.
-fn command(context: &PageContext<'_>, options: &[(&str, String)]) -> Markup {
+fn command(context: &PageContext<'_>, options: &[(&str, String)]) -> Html {
     let about = context.bootstrap_info;
     html! {
         pre {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::cluster::{BrokerRegistration, Departure, KnownBroker, NodeId};
 
 use super::Page;
@@ -92,7 +92,7 @@ impl Broker {
     }
 
     /// Renders a sentence about what has happened to the broker, if anything has.
-    fn event(&self, now_ms: i64) -> Option<Markup> {
+    fn event(&self, now_ms: i64) -> Option<Html> {
         let id = self.id();
         let when = |departure: Departure| {
             html! {
@@ -133,9 +133,9 @@ impl Broker {
 }
 
 /// Renders the brokers that are silent or have left, if there are any.
-pub(super) fn section(context: &PageContext<'_>) -> Markup {
+pub(super) fn section(context: &PageContext<'_>) -> Html {
     let now_ms = context.model.wall_ms;
-    let events = |is_alarming: bool| -> Vec<Markup> {
+    let events = |is_alarming: bool| -> Vec<Html> {
         let brokers = context.brokers.iter().filter(|it| it.is_alarming() == is_alarming);
         brokers.filter_map(|it| it.event(now_ms)).collect()
     };
@@ -152,7 +152,7 @@ pub(super) fn section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders the limit of what [`section`] can show.
-pub(super) fn history_note(context: &PageContext<'_>) -> Markup {
+pub(super) fn history_note(context: &PageContext<'_>) -> Html {
     html! {
         @if context.bootstrap_info.inter_broker.is_some() {
             "Brokers that have left are listed for a day. This broker remembers only what it has seen since it started at "

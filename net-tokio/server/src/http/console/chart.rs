@@ -1,6 +1,6 @@
 //! The throughput charts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{bytes, number};
 use crate::http::throughput::{INTERVAL, INTERVALS, Throughput};
@@ -9,7 +9,7 @@ use crate::http::throughput::{INTERVAL, INTERVALS, Throughput};
 const HEIGHT: f64 = 40.0;
 
 /// Renders the throughput section from the intervals, oldest first.
-pub(super) fn throughput(history: &[Throughput]) -> Markup {
+pub(super) fn throughput(history: &[Throughput]) -> Html {
     let series = |rate: fn(&Throughput) -> f64| history.iter().map(rate).collect::<Vec<_>>();
     let size = |rate: f64| format!("{}/s", bytes(rate.round() as u64));
     let count = |rate: f64| {
@@ -37,7 +37,7 @@ pub(super) fn throughput(history: &[Throughput]) -> Markup {
     }
 }
 
-fn chart(name: &str, rates: &[f64], format: impl Fn(f64) -> String) -> Markup {
+fn chart(name: &str, rates: &[f64], format: impl Fn(f64) -> String) -> Html {
     let peak = rates.iter().copied().fold(0.0, f64::max);
     html! {
         div {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::timeout;
 use verdict_collections::ChunkSet;
 use verdict_core::access::{AclResource, Operation};
@@ -149,7 +149,7 @@ impl<'a> PageContext<'a> {
     }
 
     /// Renders a text with a user name or a client address, or a link to authenticate in its place.
-    pub(super) fn client(&self, text: &str) -> Markup {
+    pub(super) fn client(&self, text: &str) -> Html {
         if self.shows_clients {
             html! { bdi { (escape(text)) } }
         } else {

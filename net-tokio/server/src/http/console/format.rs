@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::printable::escape;
 
 /// The maximum number of characters of a name to display.
@@ -26,12 +26,12 @@ pub(super) fn escaped_bytes(bytes: &[u8]) -> String {
 }
 
 /// Renders a key, a value or a header on one line.
-pub(super) fn field(field: Option<&Bytes>) -> Markup {
+pub(super) fn field(field: Option<&Bytes>) -> Html {
     html! { @match field { None => span.why { "null" }, Some(field) => code { (escaped_bytes(field)) } } }
 }
 
 /// Renders a value with its line breaks and tabs.
-pub(super) fn multiline_field(value: Option<&Bytes>) -> Markup {
+pub(super) fn multiline_field(value: Option<&Bytes>) -> Html {
     let Some(text) = value.and_then(|it| std::str::from_utf8(it).ok()) else { return field(value) };
     let line = |line: &str| line.split('\t').map(escape).collect::<Vec<_>>().join("\t");
     html! { code { (text.lines().map(line).collect::<Vec<_>>().join("\n")) } }

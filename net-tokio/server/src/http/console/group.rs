@@ -1,6 +1,6 @@
 //! The page of one group: its members, and its offset and lag in each partition.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::group::MemberView;
 use verdict_core::types::TopicPartition;
 
@@ -58,7 +58,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
     Ok((format!("Group {name}"), content))
 }
 
-fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], group: &Group<'_>) -> Markup {
+fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], group: &Group<'_>) -> Html {
     let knows_members = group.members().is_complete();
     table(
         "Partitions",
@@ -105,7 +105,7 @@ fn partition_table(rows: &[(TopicPartition, PartitionProgress<'_>)], group: &Gro
     )
 }
 
-fn members(context: &PageContext<'_>, group: &Group<'_>) -> Markup {
+fn members(context: &PageContext<'_>, group: &Group<'_>) -> Html {
     let members = group.members();
     html! {
         h2 { "Members" }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Page;
 use super::context::PageContext;
@@ -24,7 +24,7 @@ pub(super) fn by_lag(model: &Model) -> Listing<Group<'_>> {
 }
 
 /// Renders a notice if a list of groups may lack some.
-pub(super) fn incomplete_notice<T>(groups: &Listing<T>) -> Markup {
+pub(super) fn incomplete_notice<T>(groups: &Listing<T>) -> Html {
     html! {
         @if !groups.is_complete() {
             p { "Some groups may be missing, because a coordinator has not reported them. Reload this page in a moment." }
@@ -32,13 +32,13 @@ pub(super) fn incomplete_notice<T>(groups: &Listing<T>) -> Markup {
     }
 }
 
-pub(super) fn lag_note(context: &PageContext<'_>, groups: &[Group<'_>]) -> Markup {
+pub(super) fn lag_note(context: &PageContext<'_>, groups: &[Group<'_>]) -> Html {
     let largest = groups.iter().map(|it| it.lag.at_least()).max();
     super::lag::note(context.bootstrap_info, largest.unwrap_or(0))
 }
 
 /// Renders the likely cause of a group's lag, as far as the broker can determine it.
-pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup {
+pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Html {
     let partitions = |partitions| count(partitions, "partition", "partitions");
     let state = group.view.state;
     let has_lag = group.lag.at_least() > 0;
@@ -88,7 +88,7 @@ pub(super) fn lag_reason(context: &PageContext<'_>, group: &Group<'_>) -> Markup
 }
 
 /// Renders a link to a group's page.
-pub(super) fn link(group: &Group<'_>) -> Markup {
+pub(super) fn link(group: &Group<'_>) -> Html {
     let id = &group.view.id;
     html! { a href=(detail_url("/group", id)) { bdi { (display_name(id)) } } }
 }
@@ -98,8 +98,8 @@ pub(super) fn table(
     context: &PageContext<'_>,
     groups: &[Group<'_>],
     caption: &str,
-    headers: &Markup,
-) -> Markup {
+    headers: &Html,
+) -> Html {
     layout::table(
         caption,
         &html! {

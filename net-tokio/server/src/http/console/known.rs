@@ -5,7 +5,7 @@
 
 use std::iter::Sum;
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml};
 
 use super::format::{count, number};
 
@@ -34,9 +34,12 @@ impl<T> From<Option<T>> for Known<T> {
     }
 }
 
-impl<T: Render> Render for Known<T> {
-    fn render(&self) -> Markup {
-        html! { @match self { Self::Is(value) => (value), Self::Unknown => (UNKNOWN) } }
+impl<T: ToHtml> ToHtml for Known<T> {
+    fn append_html_to(&self, output: &mut Output) {
+        match self {
+            Self::Is(value) => output.push(value),
+            Self::Unknown => output.push(UNKNOWN),
+        }
     }
 }
 
@@ -90,9 +93,9 @@ impl Sum<Known<u64>> for Count {
     }
 }
 
-impl Render for Count {
-    fn render(&self) -> Markup {
-        html! { (self.with(number)) }
+impl ToHtml for Count {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(self.with(number));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_collections::{ChunkMap, ChunkSet, IndirectSort};
 use verdict_core::group::MemberView;
@@ -27,7 +27,7 @@ const NEXT_RECORD_BYTES_MAX: usize = 1 << 20;
 pub(super) const RECENT_COMMIT_MS: i64 = 10_000;
 
 /// Renders a note if a group's lag may include offsets that no `read_committed` consumer receives.
-pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Markup {
+pub(super) fn note(info: &BootstrapInfo, lag: u64) -> Html {
     let is_approximate = lag > if info.has_authorizer { 0 } else { EXACT_LAG_MAX.unsigned_abs() };
     html! {
         @if is_approximate {

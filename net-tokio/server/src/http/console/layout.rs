@@ -5,7 +5,7 @@ use axum::http::header::{
 };
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::format::timestamp;
 use super::known::Count;
@@ -28,7 +28,7 @@ pub(super) fn html_response(
     uri: &Uri,
     status: StatusCode,
     title: &str,
-    content: &Markup,
+    content: &Html,
     broker: &str,
     wall_ms: Option<i64>,
 ) -> Response {
@@ -53,13 +53,7 @@ pub(super) fn unavailable(uri: &Uri, is_ready: bool) -> Response {
     html_response(uri, StatusCode::SERVICE_UNAVAILABLE, message, &content, "", None)
 }
 
-fn document(
-    uri: &Uri,
-    title: &str,
-    content: &Markup,
-    broker: &str,
-    wall_ms: Option<i64>,
-) -> Markup {
+fn document(uri: &Uri, title: &str, content: &Html, broker: &str, wall_ms: Option<i64>) -> Html {
     let is_current =
         |path: &str| path == uri.path() || (path != "/" && path == format!("{}s", uri.path()));
     let refresh_url = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -97,7 +91,7 @@ fn document(
 }
 
 /// Renders a table that scrolls horizontally if it is too wide, including by keyboard.
-pub(super) fn table(caption: &str, table: &Markup) -> Markup {
+pub(super) fn table(caption: &str, table: &Html) -> Html {
     html! {
         div.table role="region" aria-label=(caption) tabindex="0" {
             table { caption.unseen { (caption) } (table) }
@@ -106,7 +100,7 @@ pub(super) fn table(caption: &str, table: &Markup) -> Markup {
 }
 
 /// Renders a form that filters the current page by name.
-pub(super) fn search_form(path: &str, query: &PageQuery, label_text: &str) -> Markup {
+pub(super) fn search_form(path: &str, query: &PageQuery, label_text: &str) -> Html {
     html! {
         form.search role="search" action=(path) {
             label {
@@ -128,7 +122,7 @@ pub(super) fn sort_header(
     by: &str,
     is_default: bool,
     head: &str,
-) -> Markup {
+) -> Html {
     let is_sorted = query.sort == by || (is_default && query.sort.is_empty());
     let query = PageQuery { sort: by.to_owned(), page: 0, ..query.clone() };
     let order = if by == "name" { "ascending" } else { "descending" };
@@ -146,7 +140,7 @@ pub(super) fn pagination(
     rows: Count,
     singular: &str,
     plural: &str,
-) -> Markup {
+) -> Html {
     let known = usize::try_from(rows.at_least()).expect("the rows are in memory");
     let last = known.saturating_sub(1) / ROWS_PER_PAGE;
     let current = query.page_of(known);

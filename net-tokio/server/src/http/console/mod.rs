@@ -50,7 +50,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router, middleware};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::context::PageContext;
 use self::known::Missing;
@@ -64,7 +64,7 @@ use super::{AppState, ttl_cache};
 const STYLE: &str = include_str!("style.css");
 
 /// The title and the content of a page, or the reason why its topic or group cannot be shown.
-type Page = Result<(String, Markup), Missing>;
+type Page = Result<(String, Html), Missing>;
 type PageRenderer = fn(&PageContext<'_>) -> Page;
 
 const PAGES: [(&str, PageRenderer); 7] = [

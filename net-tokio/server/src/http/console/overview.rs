@@ -1,6 +1,6 @@
 //! The overview page, which shows current problems and the broker's load.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::health::HealthProblem;
 
 use super::blocking_transactions::blocking_transactions;
@@ -42,7 +42,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
 }
 
 /// Renders the broker's problems, except those that [`storage_section`] describes.
-fn health_section(context: &PageContext<'_>) -> Markup {
+fn health_section(context: &PageContext<'_>) -> Html {
     let storage = context.whole_broker.as_ref().map(|broker| broker.metrics.storage_health());
     let is_described = |problem: &HealthProblem| match (problem, &storage) {
         (HealthProblem::DiskFull, Some(storage)) => storage.is_disk_full,
@@ -70,7 +70,7 @@ fn health_section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders a full disk and damaged data, if there is any.
-fn storage_section(broker: &WholeBroker<'_>) -> Markup {
+fn storage_section(broker: &WholeBroker<'_>) -> Html {
     let health = broker.metrics.storage_health();
     html! {
         @if health.is_disk_full {
@@ -105,7 +105,7 @@ fn storage_section(broker: &WholeBroker<'_>) -> Markup {
 }
 
 /// Renders the offline partitions, if there are any.
-fn offline_section(context: &PageContext<'_>) -> Markup {
+fn offline_section(context: &PageContext<'_>) -> Html {
     let with_cause = |cause| -> Vec<_> {
         let of_topics = context.model.topics().flat_map(|topic| {
             topic
@@ -140,7 +140,7 @@ fn offline_section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders the transactions that block `read_committed` consumers.
-fn blocking_section(context: &PageContext<'_>) -> Markup {
+fn blocking_section(context: &PageContext<'_>) -> Html {
     let model = &context.model;
     let all = blocking_transactions(&model.blocked_partitions(), model.owners());
     let recent = all.known().iter().filter(|it| !it.is_reportable(model.wall_ms)).count();
@@ -179,7 +179,7 @@ fn blocking_section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders the groups with the highest lag.
-fn lag_section(context: &PageContext<'_>) -> Markup {
+fn lag_section(context: &PageContext<'_>) -> Html {
     let lagging = groups::by_lag(&context.model).filter(Group::may_lag);
     let first = &lagging.known()[..lagging.known().len().min(GROUPS_MAX)];
     html! {
@@ -210,7 +210,7 @@ fn lag_section(context: &PageContext<'_>) -> Markup {
 }
 
 /// Renders the broker's load, and the size of its topics.
-fn load_section(context: &PageContext<'_>) -> Markup {
+fn load_section(context: &PageContext<'_>) -> Html {
     let model = &context.model;
     let partitions = || model.topics().flat_map(Topic::partitions);
     let size: Count = partitions().map(|it| Known::from(it.log.ok().map(|log| log.bytes))).sum();
@@ -233,7 +233,7 @@ fn load_section(context: &PageContext<'_>) -> Markup {
     }
 }
 
-fn request_stats(WholeBroker { metrics, rates, .. }: &WholeBroker<'_>) -> Markup {
+fn request_stats(WholeBroker { metrics, rates, .. }: &WholeBroker<'_>) -> Html {
     let connections: u64 =
         metrics.listeners.iter().map(ListenerMetrics::counts).map(|(o, c)| o - c).sum();
     let syncs = metrics.syncs.summary();
@@ -247,12 +247,12 @@ fn request_stats(WholeBroker { metrics, rates, .. }: &WholeBroker<'_>) -> Markup
     }
 }
 
-fn stat(name: &str, value: &Markup) -> Markup {
+fn stat(name: &str, value: &Html) -> Html {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
 /// Renders the upper bound of the 99th percentile.
-fn p99(times: &HistogramSummary) -> Markup {
+fn p99(times: &HistogramSummary) -> Html {
     let at = QUANTILES.iter().position(|(share, _)| *share >= 0.99).unwrap_or(0);
     let ms = times.quantiles_ms[at];
     let time = if ms < 1_000.0 { format!("{ms:.1} ms") } else { duration(ms as i64) };

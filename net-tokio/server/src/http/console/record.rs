@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_client::records::{LogEntry, RecordStatus};
 use verdict_core::access::AclResource;
 use verdict_core::batch::BatchHeader;
@@ -54,7 +54,7 @@ pub(super) async fn page(
     client: &LocalClient,
     permissions: &Permissions,
     query: &PageQuery,
-) -> Result<Markup, BrowseError> {
+) -> Result<Html, BrowseError> {
     let partition = query.topic_partition();
     let stable = leader_requests::last_stable_offset(client, &partition).await?;
     let entry = read(client, query).await?;
@@ -115,7 +115,7 @@ pub(super) async fn page(
     })
 }
 
-fn contents(query: &PageQuery, entry: &LogEntry) -> Markup {
+fn contents(query: &PageQuery, entry: &LogEntry) -> Html {
     let partition = query.topic_partition();
     let record = &entry.record;
     let key = record.key.as_deref().filter(|it| (1..=LINKED_KEY_BYTES_MAX).contains(&it.len()));
@@ -173,7 +173,7 @@ async fn transaction(
     own: Span,
     outcome: Option<TxnDecision>,
     producer: ProducerUse,
-) -> Markup {
+) -> Html {
     let BatchHeader { producer_id, producer_epoch, .. } = own.first;
     let ProducerUse { mut partitions, transactional_id, failure } = producer;
     partitions.retain(|(partition, _)| *partition != own.partition);

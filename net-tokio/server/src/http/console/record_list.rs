@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_client::records::RecordStatus;
 use verdict_core::types::TopicPartition;
 
@@ -22,7 +22,7 @@ use crate::http::local_client::LocalClient;
 /// The number of partitions whose failures are named.
 const FAILURES_MAX: usize = 8;
 
-pub(super) fn form(query: &PageQuery) -> Markup {
+pub(super) fn form(query: &PageQuery) -> Html {
     html! {
         form.search action=(PATH) {
             input type="hidden" name="name" value=(query.name);
@@ -49,7 +49,7 @@ pub(super) async fn page(
     client: &LocalClient,
     query: &PageQuery,
     now_ms: i64,
-) -> Result<Markup, BrowseError> {
+) -> Result<Html, BrowseError> {
     let start = Start::parse(&query.from, now_ms)?;
     let selected = match query.partition {
         Some(index) => index..index.checked_add(1).ok_or(BrowseError::NotFound)?,
@@ -123,7 +123,7 @@ impl RecordList<'_> {
         if self.has_more() { Some(self.page.next.clone()) } else { self.next_partitions() }
     }
 
-    fn search_coverage(&self) -> Markup {
+    fn search_coverage(&self) -> Html {
         let searched = self.page.next.searched;
         let is_known = self.page.failures.is_empty() && self.next_partitions().is_none();
         let total = Count::new(searched.saturating_add(self.page.remaining), is_known);
@@ -144,7 +144,7 @@ impl RecordList<'_> {
         }
     }
 
-    fn pagination(&self) -> Markup {
+    fn pagination(&self) -> Html {
         let next = self.has_more().then_some(&self.page.next);
         let (older, newer) = match self.page.next.direction {
             Direction::Older => (next, self.page.back.as_ref()),
@@ -177,7 +177,7 @@ impl RecordList<'_> {
         }
     }
 
-    fn omissions(&self, is_search: bool) -> Markup {
+    fn omissions(&self, is_search: bool) -> Html {
         let RecordPage { failures, unread_partitions, .. } = &self.page;
         html! {
             @if self.partitions != self.selected {
@@ -196,7 +196,7 @@ impl RecordList<'_> {
         }
     }
 
-    fn rows(&self) -> Markup {
+    fn rows(&self) -> Html {
         html! {
             (table("Records", &html! {
                 thead.wide { tr {
@@ -215,7 +215,7 @@ impl RecordList<'_> {
     }
 }
 
-fn row(topic: &str, row: &Row) -> Markup {
+fn row(topic: &str, row: &Row) -> Html {
     let entry = &row.shown.entry;
     let link = records_url("/record", &TopicPartition::new(topic, row.partition), entry.offset);
     let status = match entry.status {

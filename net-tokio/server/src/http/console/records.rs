@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::IntoResponse as _;
 use axum::response::Response;
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::timeout;
 use verdict_transport::clock::wall_ms;
 
@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The body of a successful response.
 enum Content {
-    Page(Markup),
+    Page(Html),
     Download(Bytes),
 }
 

@@ -1,6 +1,6 @@
 //! The section of the overview that shows the memory of the state that clients create.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_core::node::{StateKind, StateUsage};
 
 use super::context::{PageContext, WholeBroker};
@@ -9,7 +9,7 @@ use super::format::{bytes, display_name, number};
 /// The number of creators listed for each kind of state.
 const CREATORS_MAX: usize = 3;
 
-pub(super) fn section(context: &PageContext<'_>, broker: &WholeBroker<'_>) -> Markup {
+pub(super) fn section(context: &PageContext<'_>, broker: &WholeBroker<'_>) -> Html {
     let memory = broker.metrics.state_memory();
     let is_full = |usage: &StateUsage| usage.bytes >= usage.bytes_max;
     html! {

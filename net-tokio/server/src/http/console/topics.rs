@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_collections::IndirectSort;
 use verdict_core::metadata::{ConfigSource, DescribedConfig};
 
@@ -139,7 +139,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Page {
 }
 
 /// Renders the configs that were set, and the defaults on request.
-fn configuration(configs: &[DescribedConfig]) -> Markup {
+fn configuration(configs: &[DescribedConfig]) -> Html {
     let (defaults, set): (Vec<_>, Vec<_>) =
         configs.iter().partition(|it| it.source == ConfigSource::Default);
     let rows = |caption: &str, configs: &[&DescribedConfig]| {
@@ -166,7 +166,7 @@ fn configuration(configs: &[DescribedConfig]) -> Markup {
 }
 
 /// Renders the groups that have an offset or an assignment in a topic.
-fn consumer_groups(context: &PageContext<'_>, topic: Topic<'_>) -> Markup {
+fn consumer_groups(context: &PageContext<'_>, topic: Topic<'_>) -> Html {
     let groups = context.model.groups().filter_map(|group| Some((group.lag_in(topic)?, group)));
     let groups = groups.sorted_by_key(|(lag, _)| Reverse((lag.at_least(), *lag != Count::ZERO)));
     let known = groups.known();

@@ -1,6 +1,6 @@
 //! The list of open transactions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use verdict_collections::ChunkMap;
 use verdict_core::node::BlockedPartition;
 use verdict_core::txn::OpenTransaction;
@@ -68,7 +68,7 @@ pub(super) fn list(context: &PageContext<'_>) -> Page {
 fn waiting<'a>(
     partitions: &[&BlockedPartition],
     owner_of: impl Fn(ProducerId) -> Result<Owner<'a>, Missing>,
-) -> Markup {
+) -> Html {
     html! {
         p {
             "This transaction " strong { "waits behind" } " an older one in "
@@ -97,7 +97,7 @@ fn details(
     open: &OpenTransaction,
     has_no_waits: bool,
     knows_waits: bool,
-) -> Markup {
+) -> Html {
     html! {
         p {
             "Open since " (timestamp(open.start_ms, context.model.wall_ms))

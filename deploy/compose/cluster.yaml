@@ -12,7 +12,7 @@ x-s3-credentials: &s3-credentials
   AWS_SECRET_ACCESS_KEY: verdict-secret
 
 x-broker: &broker
-  image: ${VERDICT_IMAGE:-localhost/verdict:0.4.0}
+  image: ${VERDICT_IMAGE:-localhost/verdict:0.5.0}
   depends_on:
     create-bucket:
       condition: service_completed_successfully

@@ -6,7 +6,7 @@
 name: verdict-postgres
 
 x-broker: &broker
-  image: ${VERDICT_IMAGE:-localhost/verdict:0.4.0}
+  image: ${VERDICT_IMAGE:-localhost/verdict:0.5.0}
   depends_on:
     standby:
       condition: service_healthy

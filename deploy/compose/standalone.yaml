@@ -8,7 +8,7 @@ name: verdict
 
 services:
   verdict:
-    image: ${VERDICT_IMAGE:-localhost/verdict:0.4.0}
+    image: ${VERDICT_IMAGE:-localhost/verdict:0.5.0}
     environment:
       KAFKA_LISTENERS: HOST://:9092,INTERNAL://:19092
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,INTERNAL://verdict:19092

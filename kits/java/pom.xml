@@ -5,7 +5,7 @@
 
   <groupId>verdict</groupId>
   <artifactId>verdict-broker</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <name>Verdict for JUnit</name>
   <description>A Kafka broker for tests that can lose responses, crash and fence producers on demand.</description>
   <licenses>

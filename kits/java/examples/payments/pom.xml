@@ -33,7 +33,7 @@
     <dependency>
       <groupId>verdict</groupId>
       <artifactId>verdict-broker</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

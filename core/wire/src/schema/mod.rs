@@ -3,7 +3,7 @@
 //! The generated decoders never trust a declared length, but they treat a null array as empty, and
 //! they reserve forty bytes for each declared tagged field. This pass allocates nothing. It rejects
 //! nulls that the schema does not allow, lengths that exceed the remaining bytes, and more elements
-//! than [`Limits::max_elements`](super::Limits). The decoded message is then at most a small
+//! than [`max_elements`](crate::DecodeLimits::max_elements). The decoded message is then at most a small
 //! multiple of the frame size, so a tiny request cannot exhaust memory (`docs/protocol.md` §1.4).
 
 pub(super) mod canonical;

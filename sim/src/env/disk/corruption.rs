@@ -30,7 +30,7 @@ pub(super) enum Corruption {
 }
 
 impl SimDisk {
-    /// Like [`Self::rot`], but does nothing if it picks a file of `topic`.
+    /// Flips a bit in records outside of `topic`, or makes the offsets log unreadable. The node must be down.
     pub(crate) fn rot_except(
         &mut self,
         topic: Option<&str>,
@@ -75,7 +75,7 @@ impl SimDisk {
         Some(path)
     }
 
-    /// Returns whether [`Self::rot`] has changed the only copy of something, and it has not been put back.
+    /// Returns whether [`Self::rot_except`] has changed the only copy of something, and it has not been put back.
     pub(crate) const fn is_corrupt(&self) -> bool {
         !matches!(self.corruption, None | Some(Corruption::Bit { restorable: Some(_), .. }))
     }
@@ -94,7 +94,7 @@ impl SimDisk {
         restorable.take()
     }
 
-    /// Undoes [`Self::rot`], unless the node has replaced those bytes. The node must be down.
+    /// Undoes [`Self::rot_except`], unless the node has replaced those bytes. The node must be down.
     pub(crate) fn undo_corruption(&mut self) {
         match self.corruption.take() {
             Some(Corruption::Bit { inode, position, mask, start, corrupt, .. }) => {

@@ -186,8 +186,8 @@ impl<A> Broker<A> {
         };
         let limits = broker.config.limits;
         broker.store.set_index_limit(limits.index_bytes);
-        broker.txn.set_step_items(limits.step_items.get());
-        broker.group.set_step_items(limits.step_items.get());
+        broker.txn.limit_step_items(limits.step_items.get());
+        broker.group.limit_step_items(limits.step_items.get());
         broker.cluster.peers.step_items = Some(limits.step_items);
         let process = IdGenerator::new(broker.config.entropy.rotate_left(64)).next_id().0 as u64;
         broker.cluster.peers.process = process ^ u64::from(broker.config.node_id.cast_unsigned());

@@ -14,8 +14,8 @@ pub struct NodeLimits {
     /// The size of the largest request that the driver keeps in memory. The node logs a warning when
     /// a dynamic config allows larger batches.
     pub request_bytes: u64,
-    /// The number of items that one step of a sweep visits, and that one request to another broker has. With a
-    /// small number, even a simulation with little state takes several steps.
+    /// Lowers the number of items that one step of a sweep visits, and that one request to another broker has. With
+    /// a small number, even a simulation with little state takes several steps.
     pub step_items: NonZeroUsize,
 }
 

@@ -79,8 +79,8 @@ impl OffsetCleanup {
 }
 
 impl GroupCoordinator {
-    pub(crate) const fn set_step_items(&mut self, items: usize) {
-        self.cleanup.step_items = items;
+    pub(crate) fn limit_step_items(&mut self, items: usize) {
+        self.cleanup.step_items = self.cleanup.step_items.min(items);
     }
 
     /// Removes the committed and pending offsets of deleted partitions from every group on this

@@ -45,10 +45,10 @@ impl TxnCoordinator {
         self.schedule_sweeps(now);
     }
 
-    /// Changes the number of ids that a sweep handles in one tick.
+    /// Lowers the number of ids that a sweep handles in one tick.
     #[doc(hidden)]
-    pub const fn set_step_items(&mut self, items: usize) {
-        self.swept_ids_max = items;
+    pub fn limit_step_items(&mut self, items: usize) {
+        self.swept_ids_max = self.swept_ids_max.min(items);
     }
 
     /// Changes `transactional.id.expiration.ms`. A shorter time applies at once.

@@ -36,6 +36,9 @@ const CLASSES: usize = RequestClass::ALL.len();
 /// The memory that counts as part of a connection, for one request at a time. Pings, heartbeats and
 /// commits therefore wait for no memory.
 pub const OWN_BYTES: usize = 128 << 10;
+/// The largest Produce frame that can use that memory. The records of many connections add up to one journal
+/// object, which a slow bucket must write within the lease.
+const OWN_PRODUCE_BYTES_MAX: usize = 16 << 10;
 /// The stored state in a response that counts as part of its connection.
 const OWN_STATE_BYTES: usize = 32 << 10;
 
@@ -85,6 +88,12 @@ impl Demand {
             && !self.needs_room
             && !(class == RequestClass::Produce && node().is_storage_behind)
     }
+}
+
+/// Returns the part of [`OWN_BYTES`] that the only request of a connection may use.
+#[must_use]
+pub fn own_bytes(class: RequestClass, frame_bytes: usize) -> usize {
+    if keeps_input(class) && frame_bytes > OWN_PRODUCE_BYTES_MAX { 0 } else { OWN_BYTES }
 }
 
 /// The records of a Produce request stay in its frame until they are written.

@@ -10,7 +10,7 @@ use verdict_collections::ChunkMap;
 use verdict_core::config::BrokerConfig;
 use verdict_core::io::{ConnId, RequestId};
 use verdict_core::request_memory::{
-    Admitted, Budgets, ChargeId, Demand, NodeMemory, OWN_BYTES, RequestMemory, response_bytes,
+    Admitted, Budgets, ChargeId, Demand, NodeMemory, RequestMemory, own_bytes, response_bytes,
 };
 use verdict_core::wire::{
     CheckedRequest, DecodeLimits, Request, RequestClass, RequestHead, Response, SIZE_BYTES, client,
@@ -82,12 +82,13 @@ impl SimMemory {
         if of_conn().any(|stage| matches!(stage, Stage::Arriving | Stage::Queued)) {
             return;
         }
-        let own_bytes = if of_conn().all(|it| it == Stage::Sending) { OWN_BYTES } else { 0 };
+        let is_own = of_conn().all(|it| it == Stage::Sending);
         let limits = DecodeLimits { unstable_versions: true, ..DecodeLimits::default() };
         // A conformance check may send a request that has no encoding. It is charged nothing.
         let frame = client::encode_request(request, version, 0, None).unwrap_or_default();
         let frame = frame.slice(SIZE_BYTES.min(frame.len())..);
         let head = RequestHead::read(&frame);
+        let own_bytes = if is_own { own_bytes(head.class, frame.len()) } else { 0 };
         let extra_partitions = env.network.client_of(conn).map_or(0, |client| {
             EXTRA_PARTITIONS[env.choices.of(client).below(Label::RequestWidth, 6) as usize]
         });

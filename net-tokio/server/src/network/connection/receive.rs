@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 use verdict_core::batch::{BatchErrorReason, ValidatedRecords};
-use verdict_core::request_memory::{Demand, OWN_BYTES};
+use verdict_core::request_memory::{self, Demand};
 use verdict_core::wire::{CheckedRequest, DecodedRequest, Request, RequestClass, RequestHead};
 use verdict_transport::framing::{FrameReader, READ_AHEAD_BYTES};
 
@@ -103,7 +103,7 @@ impl Connection<'_> {
         let (head, length) = (incoming.head, incoming.length);
         // The read buffer of a larger frame fills faster than it is charged.
         let is_own = self.in_flight_bytes == 0 && length <= READ_AHEAD_BYTES;
-        let own_bytes = if is_own { OWN_BYTES } else { 0 };
+        let own_bytes = if is_own { request_memory::own_bytes(head.class, length) } else { 0 };
         if matches!(incoming.stage, Stage::Arriving) {
             let input_max = context.budgets.input_max(head.class);
             let mut reader = FrameSource {

@@ -125,7 +125,7 @@ pub(crate) fn check(
         must_report,
     };
     match experiment.run(&disk) {
-        Err(violation) if !has_offline_log(original) => {
+        Err(violation) if !has_offline_log(original, &experiment.reference) => {
             Err(format!("damage to a copy of the disk ({}): {violation}", experiment.fault))
         }
         Err(_) => Ok(Some(Exemption::SecondFault)),
@@ -194,9 +194,10 @@ fn undo_compactions(
 
 /// Returns whether `check` finds a log that an earlier start took offline. The store alone does not
 /// report such a log, because only the metadata shows that its directory is needed.
-fn has_offline_log(mut disk: SimDisk) -> bool {
+fn has_offline_log(mut disk: SimDisk, reference: &StoredLogs) -> bool {
     read_only(&mut disk, |files| maintenance::check(files, &mut |_| {})).is_ok_and(|report| {
-        report.damage.iter().any(|damage| damage.kind == DamageKind::OfflineSinceEarlierStart)
+        let offline = report.damage.iter().filter(|damage| damage.impact == Impact::Offline);
+        offline.filter_map(|it| it.partition.as_ref()).any(|it| !reference.logs.contains_key(it))
     })
 }
 

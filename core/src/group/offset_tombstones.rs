@@ -19,7 +19,9 @@ use crate::types::{TopicName, TopicPartition};
 
 /// The number of groups and offsets that one step visits.
 const ITEMS_PER_STEP: usize = 1_000;
-const STEP_PAUSE_MS: u64 = 1;
+/// The time from the start of one step to the next. Writing and applying the tombstones of a step takes
+/// several milliseconds. If steps came faster, their writes would accumulate and requests would wait.
+const STEP_INTERVAL_MS: u64 = 20;
 
 /// The group at which a cleanup continues.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -74,7 +76,7 @@ impl OffsetCleanup {
 
     fn schedule(&mut self, now: Now) {
         let has_work = self.expiry.is_some() || !self.deleted.is_empty();
-        self.next_step_at = has_work.then(|| now.at.after_ms(STEP_PAUSE_MS));
+        self.next_step_at = has_work.then(|| now.at.after_ms(STEP_INTERVAL_MS));
     }
 }
 

@@ -363,6 +363,23 @@ fn topics_that_are_deleted_together_share_the_limit_of_one_step() {
     assert_eq!(core::iter::from_fn(|| groups.poll_effect()).count(), 100);
 }
 
+/// The tombstones of one write are applied in one input, so they must not accumulate while the store writes.
+#[test]
+fn cleanup_adds_few_tombstones_during_a_slow_write() {
+    const WRITE_MS: u64 = 100;
+    let mut groups = coordinator();
+    for group in 0..4_000 {
+        groups.commit(NOW, TO, &commit_of(&alloc::format!("g{group}"), 4));
+        persist(&mut groups, group);
+    }
+    groups.partitions_deleted(NOW, &[in0()]);
+    while let Some(at) = groups.next_timeout().filter(|at| *at < NOW.at.after_ms(WRITE_MS)) {
+        groups.tick(Now { at, ..NOW });
+    }
+    let tombstones: usize = groups.in_flight.values().map(|it| it.entries.len()).sum();
+    assert!((1_000..=3_000).contains(&tombstones), "{tombstones}");
+}
+
 #[test]
 fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
     for is_pending in [false, true] {

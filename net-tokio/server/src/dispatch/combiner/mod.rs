@@ -8,8 +8,8 @@
 //!
 //! * The state machine's internal inputs come first, then urgent inputs, then events. The events of
 //!   one sender stay in order. The event queue is bounded, and senders wait while it is full.
-//! * A submitter has a budget of inputs, so that it can return to its own work. When the budget is
-//!   spent, the owner thread takes over and drives until the queues are empty.
+//! * A submitter has a budget of inputs and ticks, so that it can return to its own work. When the
+//!   budget is spent, the owner thread takes over and drives until the queues are empty.
 //! * The driving thread runs the timers. The owner wakes up for them when the state machine is
 //!   idle.
 //! * A panic in the state machine aborts the process, regardless of which thread drives it.
@@ -152,21 +152,27 @@ impl<M: StateMachine> Combiner<M> {
         let mut machine = self.machine();
         // `None` means that the combiner was closed in the meantime.
         let Some(machine) = machine.as_mut() else { return LeaveOutcome::Stopped };
-        let mut handled = 0;
+        let mut handled = 0_u32;
+        // After a tick, the next one may already be due.
+        let mut has_ticked = false;
         loop {
             if machine.is_over() {
                 self.inbox().keep_for_owner();
                 return LeaveOutcome::Stopped;
             }
             if budget.is_some_and(|budget| handled >= budget)
-                && self.inbox().hand_over(machine.has_own())
+                && self.inbox().hand_over(has_ticked || machine.has_own())
             {
                 return LeaveOutcome::WakeOwner;
             }
+            has_ticked = false;
             if let Some(input) = self.next(machine) {
                 machine.handle(input);
-                handled += 1;
-            } else if !machine.tick_when_due() {
+                handled = handled.saturating_add(1);
+            } else if machine.tick_when_due() {
+                has_ticked = true;
+                handled = handled.saturating_add(1);
+            } else {
                 let outcome = self.inbox().leave(machine.next_timeout());
                 if outcome != LeaveOutcome::KeepDriving {
                     return outcome;

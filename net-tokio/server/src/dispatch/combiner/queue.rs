@@ -142,7 +142,7 @@ impl<U, E> InputQueue<U, E> {
     }
 
     /// Makes the owner the driver if there is more work, and returns whether it did. `has_own`
-    /// indicates that the state machine has internal inputs.
+    /// indicates that the state machine has work of its own.
     pub(crate) fn hand_over(&mut self, has_own: bool) -> bool {
         let has_work = has_own || self.has_inputs();
         if has_work {

@@ -29,7 +29,7 @@ struct RecordingMachine {
     log: Arc<Mutex<Vec<String>>>,
     own: VecDeque<&'static str>,
     timeout: Option<u64>,
-    is_due: bool,
+    due_ticks: u32,
     is_over: bool,
     /// The number of inputs to submit while the first input is being handled.
     meanwhile: Option<(Arc<Combiner<RecordingMachine>>, u32)>,
@@ -82,8 +82,9 @@ impl StateMachine for RecordingMachine {
     }
 
     fn tick_when_due(&mut self) -> bool {
-        let due = std::mem::take(&mut self.is_due);
+        let due = self.due_ticks > 0;
         if due {
+            self.due_ticks -= 1;
             self.record("tick");
         }
         due
@@ -176,10 +177,21 @@ fn owner_takes_over_when_budget_is_spent() {
 }
 
 #[test]
+fn owner_takes_over_timers_that_stay_due() {
+    let idle = idle_combiner(9, |_, _| {});
+    idle.node.machine().as_mut().expect("state machine is installed").due_ticks = 5;
+    idle.node.submit_urgent("first", 3).expect("combiner is open");
+    assert_eq!(idle.log(), ["first", "tick", "tick"]);
+    assert!(idle.woke_owner());
+    assert!(!idle.node.drive_as_owner());
+    assert_eq!(idle.log(), ["tick"; 3]);
+}
+
+#[test]
 fn priority_is_internal_then_urgent_then_event_then_tick() {
     let node = Combiner::new(9);
     let machine =
-        RecordingMachine { own: ["own"].into(), is_due: true, ..RecordingMachine::default() };
+        RecordingMachine { own: ["own"].into(), due_ticks: 1, ..RecordingMachine::default() };
     let log = Arc::clone(&machine.log);
     assert!(is_ready(node.submit(ping(0, 1), 100)));
     node.submit_urgent("urgent", 100).expect("combiner is open");

@@ -149,7 +149,10 @@ impl<A> Broker<A> {
                 self.txn.loaded(self.now, partition);
             }
             LoadTarget::ShareState(partition) => self.share_state_loaded(partition),
-            LoadTarget::Offsets(partition) => self.group.loaded(self.now, partition),
+            LoadTarget::Offsets(partition) => {
+                self.group.loaded(self.now, partition);
+                self.group.resume_cleanups(self.now, partition, |it| self.meta.is_deleted(it));
+            }
         }
     }
 

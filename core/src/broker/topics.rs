@@ -247,12 +247,9 @@ impl<A> Broker<A> {
     }
 
     fn topic_deleted(&mut self, topic_id: TopicId, name: &TopicName, partitions: i32) {
-        let mut deleted = Vec::new();
         for partition in 0..partitions {
             let id = PartitionId { topic_id, partition };
             self.forget_placement(id);
-            // Groups also hold offsets for partitions that other brokers lead.
-            deleted.push(TopicPartition::new(name.clone(), partition));
             let unopened = self.boot.is_booted().then(|| self.boot.rebuilt.remove(&id)).flatten();
             if let Some(partition) = self.partitions.remove(&id).or(unopened) {
                 self.deleted_logs.record(partition);
@@ -263,7 +260,7 @@ impl<A> Broker<A> {
             }
             self.events.push_back(BrokerEvent::PartitionChanged { partition: id });
         }
-        self.group.partitions_deleted(self.now, &deleted);
+        self.group.topic_deleted(self.now, name);
     }
 
     pub(super) fn topic_config_changed(&mut self, name: &TopicName) {

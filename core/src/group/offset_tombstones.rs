@@ -1,9 +1,10 @@
-//! Writes tombstones for expired offsets and for offsets of deleted partitions. No request waits
+//! Writes tombstones for expired offsets and for offsets of deleted topics. No request waits
 //! for them.
 //!
 //! The tombstones need not be written atomically, so they are split into as many batches as the
 //! topic's size limits require. If a batch fails, its offsets remain until the next cleanup.
-//! The work for many groups is spread over several ticks.
+//! The work for many groups is spread over several ticks. A coordinator that loads a partition
+//! continues the cleanups for deleted topics that a restart or a handover has interrupted.
 
 use crate::audit::Origin;
 use alloc::vec::Vec;
@@ -15,7 +16,7 @@ use super::{AppendPurpose, GroupCoordinator, GroupId, GroupRecord, InFlightAppen
 use crate::batch::split_tombstones;
 use crate::mark;
 use crate::time::{Now, Timestamp};
-use crate::types::{TopicName, TopicPartition};
+use crate::types::TopicName;
 
 /// The number of groups and offsets that one step visits.
 const ITEMS_PER_STEP: usize = 1_000;
@@ -41,11 +42,10 @@ impl GroupCursor {
     }
 }
 
-/// The deleted partitions of one topic.
+/// The cleanup for one deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct DeletedPartitions {
+struct DeletedTopic {
     at: Now,
-    partitions: ChunkSet<i32>,
     next: GroupCursor,
 }
 
@@ -53,7 +53,7 @@ struct DeletedPartitions {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OffsetCleanup {
     pub(super) expiry: Option<GroupCursor>,
-    deleted: ChunkMap<TopicName, DeletedPartitions>,
+    deleted: ChunkMap<TopicName, DeletedTopic>,
     pub(super) next_step_at: Option<Timestamp>,
     /// The time of the latest deletion. The topics of one request have the same, and share a step.
     deleted_at: Option<Timestamp>,
@@ -85,22 +85,36 @@ impl GroupCoordinator {
         self.cleanup.step_items = self.cleanup.step_items.min(items);
     }
 
-    /// Removes the committed and pending offsets of deleted partitions from every group on this
+    /// Removes the committed and pending offsets of a deleted topic from every group on this
     /// node. No request waits for the write. If it fails the offsets remain, but their topic id
     /// prevents them from being served for a recreated topic with the same name.
-    pub(crate) fn partitions_deleted(&mut self, now: Now, deleted: &[TopicPartition]) {
+    pub(crate) fn topic_deleted(&mut self, now: Now, topic: &TopicName) {
         if self.cleanup.deleted_at.replace(now.at) != Some(now.at) {
             self.cleanup.items_left = self.cleanup.step_items;
         }
-        for of_topic in deleted.chunk_by(|one, other| one.topic == other.topic) {
-            let topic = &of_topic[0].topic;
-            self.finish_deleted_topic(topic);
-            let partitions = of_topic.iter().map(|it| it.partition).collect();
-            let deleted = DeletedPartitions { at: now, partitions, next: GroupCursor::first() };
-            self.cleanup.items_left =
-                self.remove_deleted_offsets(topic, deleted, self.cleanup.items_left);
-        }
+        self.finish_deleted_topic(topic);
+        let deleted = DeletedTopic { at: now, next: GroupCursor::first() };
+        self.cleanup.items_left =
+            self.remove_deleted_offsets(topic, deleted, self.cleanup.items_left);
         self.cleanup.schedule(now);
+    }
+
+    /// Schedules a cleanup for each deleted topic that has offsets in a loaded partition.
+    /// Topics and leaders are in one log, so the metadata is no older than the loaded offsets.
+    pub(crate) fn resume_cleanups(
+        &mut self,
+        now: Now,
+        partition: i32,
+        is_deleted: impl Fn(&TopicName) -> bool,
+    ) {
+        let Some(ShardState::Active(shard)) = self.shards.get(&partition) else { return };
+        for topic in shard.topics().filter(|it| is_deleted(it)) {
+            let deleted = DeletedTopic { at: now, next: GroupCursor::first() };
+            self.cleanup.deleted.insert(topic.clone(), deleted);
+        }
+        if self.cleanup.next_step_at.is_none() {
+            self.cleanup.schedule(now);
+        }
     }
 
     /// Completes the cleanup for a name before it gets offsets of another topic.
@@ -112,10 +126,16 @@ impl GroupCoordinator {
 
     /// Runs one step of a cleanup.
     pub(super) fn continue_cleanup(&mut self, now: Now) {
-        if let Some((topic, deleted)) = self.cleanup.deleted.pop_first() {
-            self.remove_deleted_offsets(&topic, deleted, self.cleanup.step_items);
-        } else if let Some(from) = self.cleanup.expiry.take() {
-            self.cleanup.expiry = self.expire_some_offsets(now, &from, self.cleanup.step_items);
+        let mut items = self.cleanup.step_items;
+        while items > 0
+            && let Some((topic, deleted)) = self.cleanup.deleted.pop_first()
+        {
+            items = self.remove_deleted_offsets(&topic, deleted, items).saturating_sub(1);
+        }
+        if items > 0
+            && let Some(from) = self.cleanup.expiry.take()
+        {
+            self.cleanup.expiry = self.expire_some_offsets(now, &from, items);
         }
         self.cleanup.schedule(now);
     }
@@ -124,7 +144,7 @@ impl GroupCoordinator {
     fn remove_deleted_offsets(
         &mut self,
         topic: &TopicName,
-        deleted: DeletedPartitions,
+        deleted: DeletedTopic,
         mut items: usize,
     ) -> usize {
         let mut by_partition: ChunkMap<i32, Vec<GroupRecord>> = ChunkMap::new();
@@ -139,8 +159,7 @@ impl GroupCoordinator {
                 }
                 let held: ChunkSet<_> = found.partitions_of(topic).collect();
                 items = items.saturating_sub(1 + held.len());
-                let held = held.into_iter().filter(|tp| deleted.partitions.contains(&tp.partition));
-                let tombstones = held.map(|tp| GroupRecord {
+                let tombstones = held.into_iter().map(|tp| GroupRecord {
                     key: GroupKey::Offset { group: group.clone(), tp: tp.clone() },
                     value: None,
                 });
@@ -153,7 +172,7 @@ impl GroupCoordinator {
             });
         }
         if let Some(next) = next {
-            self.cleanup.deleted.insert(topic.clone(), DeletedPartitions { next, ..deleted });
+            self.cleanup.deleted.insert(topic.clone(), DeletedTopic { next, ..deleted });
         }
         items
     }

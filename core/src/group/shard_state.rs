@@ -176,6 +176,11 @@ impl GroupShard {
         self.groups.range::<str, _>((Bound::Included(from), Bound::Unbounded))
     }
 
+    /// Returns the topics in which a group has an offset.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.by_topic.keys()
+    }
+
     /// Returns the groups that have an offset in a topic, starting at the id `from`.
     pub(super) fn groups_with_topic(
         &self,

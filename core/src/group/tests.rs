@@ -333,12 +333,12 @@ fn topic_deletion_removes_committed_and_pending_offsets() {
     persist(&mut groups, 0);
     groups.commit_txn(NOW, TO, &commit_of("g", 10), txn(5));
     persist(&mut groups, 1);
-    groups.partitions_deleted(NOW, &[in0()]);
+    groups.topic_deleted(NOW, &in0().topic);
     let id = take_append(&mut groups);
     groups.appended(NOW, id, Ok(2));
     groups.marker(0, 5, TxnDecision::Commit);
     assert_eq!(fetch(&groups, "g", true), FetchedOffset::None);
-    groups.partitions_deleted(NOW, &[in0()]);
+    groups.topic_deleted(NOW, &in0().topic);
     assert_eq!(groups.poll_effect(), None);
 }
 
@@ -353,13 +353,11 @@ fn topics_that_are_deleted_together_share_the_limit_of_one_step() {
         persist(&mut groups, topic);
     }
     for topic in 0..600 {
-        groups.partitions_deleted(NOW, &[partition_of(topic)]);
+        groups.topic_deleted(NOW, &partition_of(topic).topic);
     }
     // Each topic has one group and one offset to visit.
     assert_eq!(core::iter::from_fn(|| groups.poll_effect()).count(), 500);
-    while groups.cleanup.next_step_at.is_some() {
-        groups.continue_cleanup(NOW);
-    }
+    groups.continue_cleanup(NOW);
     assert_eq!(core::iter::from_fn(|| groups.poll_effect()).count(), 100);
 }
 
@@ -372,12 +370,26 @@ fn cleanup_adds_few_tombstones_during_a_slow_write() {
         groups.commit(NOW, TO, &commit_of(&alloc::format!("g{group}"), 4));
         persist(&mut groups, group);
     }
-    groups.partitions_deleted(NOW, &[in0()]);
+    groups.topic_deleted(NOW, &in0().topic);
     while let Some(at) = groups.next_timeout().filter(|at| *at < NOW.at.after_ms(WRITE_MS)) {
         groups.tick(Now { at, ..NOW });
     }
     let tombstones: usize = groups.in_flight.values().map(|it| it.entries.len()).sum();
     assert!((1_000..=3_000).contains(&tombstones), "{tombstones}");
+}
+
+#[test]
+fn topic_deletion_removes_the_offsets_of_earlier_topics_with_its_name() {
+    let mut groups = coordinator();
+    let mut earlier = commit_of("g", 4);
+    earlier.partitions[0].topic_id = TopicId(6);
+    groups.commit(NOW, TO, &earlier);
+    persist(&mut groups, 0);
+    groups.topic_changed(&in0().topic, TopicId(7), 1, 1);
+    groups.topic_deleted(NOW, &in0().topic);
+    let id = take_append(&mut groups);
+    groups.appended(NOW, id, Ok(1));
+    assert_eq!(groups.committed_offset("g", &in0()), None);
 }
 
 #[test]
@@ -390,7 +402,7 @@ fn topic_deletion_removes_committed_only_and_pending_only_offsets() {
             groups.commit(NOW, TO, &commit_of("g", 4));
         }
         persist(&mut groups, 0);
-        groups.partitions_deleted(NOW, &[in0()]);
+        groups.topic_deleted(NOW, &in0().topic);
         let id = take_append(&mut groups);
         groups.appended(NOW, id, Ok(1));
         groups.marker(0, 5, TxnDecision::Commit);

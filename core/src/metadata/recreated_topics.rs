@@ -69,6 +69,11 @@ fn deletion(name: &TopicName, id: TopicId) -> [MetadataRecord; 2] {
 }
 
 impl MetadataImage {
+    /// Returns whether a topic with this name was deleted recently, and the name is not in use.
+    pub(crate) fn is_deleted(&self, name: &TopicName) -> bool {
+        self.recreated_topics.deleted.contains_key(name)
+    }
+
     /// Returns whether the topic reuses the name of a deleted topic.
     #[must_use]
     pub(crate) fn is_successor(&self, id: TopicId) -> bool {

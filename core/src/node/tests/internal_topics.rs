@@ -98,6 +98,29 @@ fn topic_deletion_splits_offset_tombstones_into_several_batches() {
 }
 
 #[test]
+fn restart_continues_to_remove_the_offsets_of_a_deleted_topic() {
+    let mut node =
+        TestNode::open_with(|config| config.limits.step_items = core::num::NonZeroUsize::MIN);
+    node.topic("t", 1);
+    node.topic("u", 1);
+    for n in 0..10 {
+        for to in ["t-0", "u-0"] {
+            assert_eq!(node.commit(&name("group", n), to, 1), 0);
+        }
+    }
+    let groups_with = |node: &mut TestNode, to: &str| {
+        (0..10).filter(|n| node.group_offset(&name("group", *n), to, false) == Ok(1)).count()
+    };
+    assert_eq!(node.delete_topic("t"), 0);
+    assert_eq!(groups_with(&mut node, "t-0"), 9);
+    let mut node = node.crash();
+    for _ in 0..20 {
+        node.pass_ms(50);
+    }
+    assert_eq!((groups_with(&mut node, "t-0"), groups_with(&mut node, "u-0")), (0, 10));
+}
+
+#[test]
 fn transactional_id_expiry_respects_the_topic_max_message_bytes() {
     let mut node = TestNode::open_with(|config| {
         config.transactional_id_expiration_ms = 10_000;

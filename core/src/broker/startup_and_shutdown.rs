@@ -399,7 +399,7 @@ impl<A> Broker<A> {
         if !self.boot.is_booted() {
             return self.stopped();
         }
-        // The final checkpoint has no snapshot for such a log, which an export takes for a crash.
+        // The records of a deleted topic would otherwise stay on the disk until the next start.
         for id in core::mem::take(&mut self.undeleted_logs) {
             self.delete_log_if_unused(id);
         }

@@ -104,8 +104,10 @@ pub fn logs<E>(read: &mut ReadFile<'_, E>) -> Result<Result<Vec<ExportedLog>, Ex
             }
         }
     }
-    // Only a shutdown replaces the extended snapshots, which Apache Kafka cannot read.
-    if image.logs.iter().any(|log| log.snapshot.is_some_and(|it| it.offset != log.log_end)) {
+    // Only a shutdown replaces the extended snapshots, which Apache Kafka cannot read. It leaves that
+    // of a deleted topic whose log is still there.
+    let is_extended = |log: &LogImage| log.snapshot.is_some_and(|it| it.offset != log.log_end);
+    if clean_stop.is_none() && image.logs.iter().any(is_extended) {
         return Ok(Err(ExportError::NotStopped));
     }
     Ok(Ok(image.logs.into_iter().map(ExportedLog::from).collect()))
@@ -137,7 +139,7 @@ impl From<LogImage> for ExportedLog {
         for (at, segment) in image.segments.iter().enumerate().skip(deleted.count()) {
             files.extend(files_of(segment, at + 1 < count));
         }
-        if let Some(snapshot) = image.snapshot {
+        if let Some(snapshot) = image.snapshot.filter(|it| it.offset == image.log_end) {
             let name = name(LogFileKind::Snapshot, snapshot.offset);
             let size = u64::from(snapshot.file.length);
             files.push(ExportedFile { source: name.clone(), target: name, size, is_closed: false });

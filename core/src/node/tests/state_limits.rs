@@ -12,7 +12,8 @@ use super::requests::{COMMIT, TV2, TestProducer, produce, produced, text};
 use crate::batch::{BatchBuilder, ValidatedRecords};
 use crate::health::HealthProblem;
 use crate::node::StateKind;
-use crate::node::testing::TestNode;
+use crate::node::testing::{FailingOps, TestNode};
+use crate::store::export::{self, ExportError};
 use crate::wire::{Request, Response};
 
 const POLICY_VIOLATION: i16 = 44;
@@ -373,6 +374,34 @@ fn shutdown_leaves_a_snapshot_that_kafka_can_read() {
     node.input(crate::io::Input::Stop);
     let file = node.files.get("t-0/00000000000000000501.snapshot").unwrap();
     assert_eq!(file[2..6], crc32c::crc32c(&file[6..]).to_be_bytes());
+}
+
+fn export_result(node: &TestNode) -> Result<(), ExportError> {
+    export::logs_in_memory(|name| node.files.get(name).cloned().unwrap_or_default().into())
+        .map(drop)
+}
+
+#[test]
+fn export_rejects_an_extended_snapshot_without_a_clean_stop() {
+    assert_eq!(export_result(&with_extended_snapshot()), Err(ExportError::NotStopped));
+}
+
+#[test]
+fn export_accepts_a_log_whose_deletion_failed_during_a_clean_stop() {
+    let mut remaining_logs = 0;
+    for changes in 0..4 {
+        let mut node = with_extended_snapshot();
+        node.files.hold_after(changes);
+        node.send(5, super::requests::delete_topics("t"));
+        node.input(crate::io::Input::Stop);
+        node.files.fail(FailingOps::Journal, crate::io::FileError::NoSpace, Some(1));
+        node.release();
+        node.pass_ms(5_000);
+        assert_eq!(export_result(&node), Ok(()), "after {changes} changes");
+        let is_deleted = node.inner.broker.meta.topic("t").is_none();
+        remaining_logs += u32::from(is_deleted && node.files.has_dir("t-0"));
+    }
+    assert!(remaining_logs > 0);
 }
 
 #[test]

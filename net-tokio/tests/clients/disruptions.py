@@ -8,6 +8,7 @@ time and wait for each other after each step, so that they have the same load an
 import argparse
 import contextlib
 import itertools
+import random
 import sys
 import tempfile
 import time
@@ -38,6 +39,7 @@ from matrix import HERE, java
 
 COLUMNS = ["on", "off", "kafka"]
 SMALL_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xms32m"]
+HEARTBEAT_SECONDS = 3
 STALL_SECONDS = 30
 WARM_UP_SECONDS = 180
 TRANSACTIONS = "transactions"
@@ -179,6 +181,13 @@ def restarts(*nodes: int) -> Callable[[Run], None]:
     return disrupt
 
 
+def standalone_restart(run: Run) -> None:
+    # Whether a member notices a short outage can depend on the time of its next heartbeat. Without this delay, that
+    # time would be the same in every run, and differ between the columns.
+    time.sleep(random.uniform(0, HEARTBEAT_SECONDS))
+    run.restart(0)
+
+
 @dataclass(frozen=True)
 class Disruption:
     action: Callable[[Run], None]
@@ -193,7 +202,7 @@ DISRUPTIONS = {
     "none": Disruption(no_fault, forbids_stalls=True),
     "drains": Disruption(drains),
     "rolling-restart": Disruption(restarts(0, 1, 2)),
-    "standalone-restart": Disruption(restarts(0), brokers=1),
+    "standalone-restart": Disruption(standalone_restart, brokers=1),
     "quick-restarts": Disruption(
         restarts(*[0, 1, 2] * 5), clients=("java-4.4.transactions",), columns=("on",), instances=16, forbids_stalls=True
     ),

@@ -68,6 +68,11 @@ impl<A> Broker<A> {
             if self.store.rejects_append(&partition.topic().topic) {
                 return Err(AppendRejection::DiskFull);
             }
+            // The partition has moved away and back during the verification. The transaction may
+            // still be ongoing, so the client must retry instead of aborting.
+            if guard.is_some_and(|guard| partition.is_from_earlier_leader(guard)) {
+                return Err(AppendRejection::NotLeader);
+            }
             partition
                 .append_produced(now_ms, batch, origin, guard, recompressed, copies)
                 .map_err(AppendRejection::Partition)

@@ -307,6 +307,24 @@ fn batches_stay_in_order_regardless_of_verification_order() {
 }
 
 #[test]
+fn batch_is_retriable_if_its_partition_has_left_and_returned_during_the_verification() {
+    let mut pair = TwoBrokers::start();
+    let producer = pair.init(1);
+    let request = produce(12, Some("a"), "t-0", batch(producer, 0, 1, true));
+    let sent = pair.brokers[1].send(12, request);
+    let verification = core::mem::take(&mut pair.brokers[1].cluster_outputs);
+    for node in [1, 2] {
+        pair.move_to(RECORDS, node);
+        (0..2).for_each(|at| pair.send_placement(at));
+    }
+    pair.brokers[1].cluster_outputs = verification;
+    pair.run_until_idle();
+    let result = super::requests::produced(pair.brokers[1].take(sent).unwrap());
+    assert_eq!(result, Err(crate::error::ErrorCode::NotLeaderOrFollower.code()));
+    assert_eq!(pair.write(2, producer, 0), (0, 0));
+}
+
+#[test]
 fn write_txn_markers_falls_back_to_v1_for_an_older_broker() {
     let mut pair = TwoBrokers::start();
     pair.legacy_brokers.push(2);

@@ -202,6 +202,13 @@ impl Partition {
         Ok(NewBatch { batch, base_offset, last_offset: base_offset, log_append_time_ms: -1 })
     }
 
+    /// Returns whether a guard was taken before this partition was opened, in an earlier leader epoch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_from_earlier_leader(&self, guard: VerificationGuard) -> bool {
+        self.verifications.is_from_earlier_leader(guard)
+    }
+
     /// Starts verifying a transaction before its first write to this partition (`docs/protocol.md`
     /// §7.2).
     ///

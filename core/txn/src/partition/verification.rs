@@ -45,13 +45,19 @@ pub(super) struct VerificationState {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct InFlightVerifications {
     states: ChunkMap<ProducerId, VerificationState>,
+    first_guard: VerificationGuard,
     next_guard: u64,
 }
 
 impl InFlightVerifications {
     /// Creates an empty set. Guards are unique across leader epochs.
     pub(super) const fn new(leader_epoch: i32) -> Self {
-        Self { states: ChunkMap::new(), next_guard: (leader_epoch.cast_unsigned() as u64) << 32 }
+        let next_guard = (leader_epoch.cast_unsigned() as u64) << 32;
+        Self { states: ChunkMap::new(), first_guard: VerificationGuard(next_guard), next_guard }
+    }
+
+    pub(super) fn is_from_earlier_leader(&self, guard: VerificationGuard) -> bool {
+        guard < self.first_guard
     }
 
     pub(super) fn get(&self, producer_id: ProducerId) -> Option<&VerificationState> {

@@ -76,8 +76,8 @@ struct TailBuilder<'a> {
     explained: u64,
     /// The log and base offset of each append whose entry header survives in a gap.
     named: ChunkSet<(PartitionId, Offset)>,
-    /// Whether a batch may only happen to have the size of the entries that are lost.
-    is_ambiguous: bool,
+    /// The logs with a rebuilt batch that may only happen to have the size of the entries that are lost.
+    ambiguous: ChunkSet<PartitionId>,
     result: RebuiltTail,
 }
 
@@ -96,7 +96,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         logs,
         explained: 0,
         named: ChunkSet::new(),
-        is_ambiguous: false,
+        ambiguous: ChunkSet::new(),
         result: RebuiltTail::default(),
     };
     let mut gap_bytes = Some(0);
@@ -117,7 +117,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
     builder.merge_frames();
     let unexplained = gap_bytes.map(|bytes| bytes.abs_diff(builder.explained));
     builder.result.is_complete =
-        unexplained == Some(0) && builder.result.lost.is_empty() && !builder.is_ambiguous;
+        unexplained == Some(0) && builder.result.lost.is_empty() && builder.ambiguous.is_empty();
     if !builder.result.is_complete {
         builder.skip_offsets(unexplained.unwrap_or(input.journal_bytes).max(HEADER_BYTES));
     }
@@ -178,14 +178,15 @@ impl TailBuilder<'_> {
             self.fill(id, end, &mut rest);
         }
         // No later frame shows that these batches precede it.
-        let may_be_later = gaps.iter().any(|gap| gap.may_precede_lost_turns);
-        self.is_ambiguous = rest.iter().any(|entry| {
-            let JournalEntry::Append { id, block } = entry else { return false };
-            let may_be_direct =
-                self.logs[id].is_direct || block.size() >= self.input.direct_bytes_min;
-            (may_be_later || may_be_direct)
-                && !self.named.contains(&(*id, block.header.base_offset))
-        });
+        if gaps.iter().any(|gap| gap.may_precede_lost_turns) {
+            for entry in &rest {
+                if let JournalEntry::Append { id, block } = entry
+                    && !self.named.contains(&(*id, block.header.base_offset))
+                {
+                    self.ambiguous.insert(*id);
+                }
+            }
+        }
         self.append_to_last_frame(rest);
     }
 
@@ -235,6 +236,10 @@ impl TailBuilder<'_> {
             if let Some(log) = self.logs.get_mut(&id) {
                 (log.end, log.is_continued) = (log.end.max(block.end()), is_after_gaps);
                 log.is_direct = matches!(entry, JournalEntry::Refer { .. });
+                // A log does not return from direct writes, so the earlier batches were in the journal too.
+                if !log.is_direct {
+                    self.ambiguous.remove(&id);
+                }
             }
             entries.push(JournalEntry::Append { id, block });
         }
@@ -248,6 +253,11 @@ impl TailBuilder<'_> {
             let block = match log.spare.range(log.end..end).next() {
                 Some((base, batch)) if *base == log.end => {
                     self.explained += JournalEntry::append_size(batch);
+                    let may_be_direct =
+                        log.is_direct || batch.size() >= self.input.direct_bytes_min;
+                    if may_be_direct && !self.named.contains(&(id, *base)) {
+                        self.ambiguous.insert(id);
+                    }
                     batch.clone()
                 }
                 next => {

@@ -487,6 +487,35 @@ fn direct_write_does_not_stand_in_for_a_torn_turn_of_the_same_size() {
 }
 
 #[test]
+fn direct_write_before_a_later_frame_does_not_stand_in_for_a_lost_batch() {
+    for bytes in 200..300 {
+        let config = StoreConfig { direct_write_bytes_min: 300, journal_bytes: 1 << 16, ..CONFIG };
+        let mut world =
+            World::new(StoreConfig { durability: Durability::Os, write_behind_bytes: 0, ..config });
+        let (direct, journaled) = (world.create(1, "t"), world.create(2, "u"));
+        world.settle();
+        let mut append = |id, value: &[u8]| {
+            world.append(id, 1, value);
+            world.settle();
+        };
+        append(direct, &[1; 300]);
+        append(journaled, &[2; 200]);
+        append(direct, &alloc::vec![3; bytes]);
+        append(direct, b"last");
+        let journal = world.disk.file("journal-0").unwrap();
+        let frames: Vec<_> =
+            (0..journal.len()).filter(|at| journal[*at..].starts_with(b"VJF1")).collect();
+        let &[.., first_lost, _, last] = &frames[..] else { panic!("{frames:?}") };
+        world.disk.corrupt("journal-0", |bytes| bytes[first_lost..last].fill(0));
+        world.disk.corrupt("u-0/00000000000000000000.log", Vec::clear);
+        world.restart();
+        world.settle();
+        let ranges = [direct, journaled].map(|id| world.store.log_range(id));
+        assert_eq!(ranges, [Some((0, 1)), Some((0, 0))], "a record of {bytes} bytes");
+    }
+}
+
+#[test]
 fn corrupt_direct_write_of_a_synced_turn_discards_nothing_after_a_change_to_os_durability() {
     let mut world = World::new(StoreConfig { direct_write_bytes_min: 200, ..CONFIG });
     let (id, other) = (world.create(1, "t"), world.create(2, "u"));

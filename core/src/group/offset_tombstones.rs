@@ -74,9 +74,11 @@ impl OffsetCleanup {
         }
     }
 
+    /// Keeps the time of a pending step, which frequent deletions would otherwise postpone forever.
     fn schedule(&mut self, now: Now) {
         let has_work = self.expiry.is_some() || !self.deleted.is_empty();
-        self.next_step_at = has_work.then(|| now.at.after_ms(STEP_INTERVAL_MS));
+        let at = self.next_step_at.unwrap_or_else(|| now.at.after_ms(STEP_INTERVAL_MS));
+        self.next_step_at = has_work.then_some(at);
     }
 }
 
@@ -112,9 +114,7 @@ impl GroupCoordinator {
             let deleted = DeletedTopic { at: now, next: GroupCursor::first() };
             self.cleanup.deleted.insert(topic.clone(), deleted);
         }
-        if self.cleanup.next_step_at.is_none() {
-            self.cleanup.schedule(now);
-        }
+        self.cleanup.schedule(now);
     }
 
     /// Completes the cleanup for a name before it gets offsets of another topic.
@@ -126,6 +126,7 @@ impl GroupCoordinator {
 
     /// Runs one step of a cleanup.
     pub(super) fn continue_cleanup(&mut self, now: Now) {
+        self.cleanup.next_step_at = None;
         let mut items = self.cleanup.step_items;
         while items > 0
             && let Some((topic, deleted)) = self.cleanup.deleted.pop_first()

@@ -379,6 +379,23 @@ fn cleanup_adds_few_tombstones_during_a_slow_write() {
 }
 
 #[test]
+fn frequent_topic_deletions_do_not_postpone_a_cleanup() {
+    let mut groups = coordinator();
+    groups.limit_step_items(2);
+    for group in 0..5 {
+        groups.commit(NOW, TO, &commit_of(&alloc::format!("g{group}"), 4));
+        persist(&mut groups, group);
+    }
+    groups.topic_deleted(NOW, &in0().topic);
+    for ms in 1..200 {
+        let now = Now { at: NOW.at.after_ms(ms), ..NOW };
+        groups.topic_deleted(now, &"other".into());
+        groups.tick(now);
+    }
+    assert_eq!(groups.in_flight.values().map(|it| it.entries.len()).sum::<usize>(), 5);
+}
+
+#[test]
 fn topic_deletion_removes_the_offsets_of_earlier_topics_with_its_name() {
     let mut groups = coordinator();
     let mut earlier = commit_of("g", 4);

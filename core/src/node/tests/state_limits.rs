@@ -1,6 +1,7 @@
 //! Tests the limits on the state that clients create, and the jobs that work through much state.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use kacrab_protocol::generated::join_group_request::JoinGroupRequestProtocol;
@@ -322,7 +323,7 @@ fn many_producers_expire_in_one_sweep() {
 }
 
 /// Returns the names and the total size of the snapshots of `t-0`.
-fn snapshots(node: &TestNode) -> (Vec<alloc::string::String>, usize) {
+fn snapshots(node: &TestNode) -> (Vec<String>, usize) {
     let mut paths = node.files.paths("t-0/");
     paths.retain(|path| path.ends_with(".snapshot"));
     let bytes = paths.iter().map(|path| node.files.length(path)).sum();
@@ -376,9 +377,12 @@ fn shutdown_leaves_a_snapshot_that_kafka_can_read() {
     assert_eq!(file[2..6], crc32c::crc32c(&file[6..]).to_be_bytes());
 }
 
-fn export_result(node: &TestNode) -> Result<(), ExportError> {
-    export::logs_in_memory(|name| node.files.get(name).cloned().unwrap_or_default().into())
-        .map(drop)
+/// Returns the names of the exported files of the topic `t`.
+fn export_result(node: &TestNode) -> Result<Vec<String>, ExportError> {
+    let logs =
+        export::logs_in_memory(|name| node.files.get(name).cloned().unwrap_or_default().into())?;
+    let logs = logs.into_iter().filter(|log| log.topic.topic.as_str() == "t");
+    Ok(logs.flat_map(|log| log.files).map(|file| file.target).collect())
 }
 
 #[test]
@@ -397,8 +401,10 @@ fn export_accepts_a_log_whose_deletion_failed_during_a_clean_stop() {
         node.files.fail(FailingOps::Journal, crate::io::FileError::NoSpace, Some(1));
         node.release();
         node.pass_ms(5_000);
-        assert_eq!(export_result(&node), Ok(()), "after {changes} changes");
+        let files = export_result(&node).unwrap();
         let is_deleted = node.inner.broker.meta.topic("t").is_none();
+        // Only the snapshot of a topic that exists is replaced by one that Kafka can read.
+        assert_eq!(files.iter().any(|it| it.ends_with(".snapshot")), !is_deleted, "{files:?}");
         remaining_logs += u32::from(is_deleted && node.files.has_dir("t-0"));
     }
     assert!(remaining_logs > 0);

@@ -6,20 +6,21 @@
 /// The key and value of one record.
 pub(super) struct RecordMut<'a> {
     pub(super) key: &'a mut [u8],
+    /// Empty in a tombstone.
     pub(super) value: &'a mut [u8],
-    /// Whether the same key appears later in the file.
+    /// Whether this record and a later one in the file have a value for the same key.
     pub(super) superseded: bool,
 }
 
 const BATCH_HEADER_LEN: usize = 61;
 
-/// Calls `edit` on every record that has a key and a value, and recomputes the checksum of each
+/// Calls `edit` on every record that has a key, and recomputes the checksum of each
 /// changed batch. `edit` returns whether it changed the record. Stops at the first invalid batch.
 pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(RecordMut<'_>) -> bool) {
-    let mut later: Vec<Vec<u8>> = Vec::new();
+    let mut later: Vec<Option<Vec<u8>>> = Vec::new();
     each_batch(file, |batch| {
-        each_record(batch, |key, _| {
-            later.push(key.to_vec());
+        each_record(batch, |key, value| {
+            later.push((!value.is_empty()).then(|| key.to_vec()));
             false
         });
     });
@@ -27,7 +28,7 @@ pub(super) fn edit_records(file: &mut [u8], mut edit: impl FnMut(RecordMut<'_>) 
     each_batch(file, |batch| {
         let changed = each_record(batch, |key, value| {
             at += 1;
-            let superseded = later.get(at..).is_some_and(|rest| rest.iter().any(|k| *k == *key));
+            let superseded = !value.is_empty() && later[at..].iter().flatten().any(|k| *k == *key);
             edit(RecordMut { key, value, superseded })
         });
         if changed {
@@ -72,7 +73,7 @@ fn each_record(batch: &mut [u8], mut act: impl FnMut(&mut [u8], &mut [u8]) -> bo
         if value_to > batch.len() {
             break;
         }
-        if key_length >= 0 && value_length > 0 {
+        if key_length >= 0 {
             let (head, tail) = batch.split_at_mut(at);
             changed |= act(&mut head[key_from..key_to], &mut tail[..value_to - at]);
         }

@@ -70,3 +70,21 @@ impl SimDisk {
         aged
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use verdict_core::batch::BatchBuilder;
+
+    use super::*;
+
+    #[test]
+    fn expired_id_has_no_aged_epoch() {
+        let record =
+            |value| BatchBuilder::new(0).record(Some("\0\0\0\x02id".into()), value, &[]).build();
+        let batches = [record(Some(vec![0; 17].into())), record(None)];
+        let mut log = batches.map(|batch| batch.store_at(0, 0, None).to_bytes()).concat();
+        let mut aged = AgedEpochs::new();
+        edit_records::edit_records(&mut log, |record| age(record, &mut aged, || i16::MAX));
+        assert_eq!(aged.get("id"), Some(&None));
+    }
+}

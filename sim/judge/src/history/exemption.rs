@@ -265,7 +265,7 @@ exemptions! {
     }
     AbandonedFirstBatch = "abandoned-first-batch" {
         scope: "The first batch of a producer in a partition skips the sequences of records that the \
-                producer has given up, and that the broker has not rejected for their sequence.",
+                producer has given up, unless the broker has rejected the first of them for its sequence.",
         reason: "The broker cannot know of them, and accepts any first sequence as Apache Kafka does."
     }
     StateLimit = "state-limit" {

@@ -286,8 +286,8 @@ impl<'h> HistoryIndex<'h> {
         self.first_sequences.get(&(pid, epoch, part)).copied().unwrap_or(0)
     }
 
-    /// Returns whether a producer has given up all its records before a batch, none of which was rejected
-    /// for its sequence.
+    /// Returns whether a producer has given up all its records before a batch, and the first was not rejected
+    /// for its sequence. The broker may reject the others, because they follow a gap.
     pub(super) fn follows_abandoned_records(
         &self,
         part: PartitionNumber,
@@ -302,9 +302,9 @@ impl<'h> HistoryIndex<'h> {
             let mut events = self.history.entries.iter().map(|entry| &entry.event);
             events.any(|it| matches!(it, Event::Refused { batch: Some((of, _)), .. } if *of == app))
         };
-        let are_abandoned =
-            earlier.iter().all(|(app, it)| it.outcome == OpOutcome::Failed && !is_rejected(**app));
-        self.exempts(Exemption::AbandonedFirstBatch, !earlier.is_empty() && are_abandoned)
+        let are_abandoned = earlier.iter().all(|(_, it)| it.outcome == OpOutcome::Failed)
+            && earlier.first().is_some_and(|(app, _)| !is_rejected(**app));
+        self.exempts(Exemption::AbandonedFirstBatch, are_abandoned)
     }
 
     /// Returns the record that the producer of `batch` sent to a partition with this sequence.

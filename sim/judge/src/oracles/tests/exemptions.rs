@@ -379,3 +379,22 @@ fn aborted_sequence_is_stored_again_only_if_the_producer_reused_it() {
 fn abort_does_not_excuse_the_reuse_of_a_committed_sequence() {
     assert_eq!(sequence_after_abort(0, 0).violated_oracles(), [2, 3]);
 }
+
+#[test]
+fn abandoned_records_excuse_a_late_first_sequence_unless_the_first_was_rejected() {
+    let with_rejected = |rejected| {
+        let sent =
+            |app, sequence| Event::Sent { app, part: 0, txn: None, pid: 7, epoch: 0, sequence };
+        let failed = |app| Event::SendEnded { app, outcome: OpOutcome::Failed, offset: None };
+        let batch = Some((rejected, 0));
+        let history = HistoryBuilder::new().then(sent(1, 0)).then(sent(2, 1)).then(sent(3, 2));
+        history
+            .then(Event::Refused { code: 45, id: None, pid: 7, epoch: 0, batch })
+            .then(failed(1))
+            .then(failed(2))
+            .acked(3, 0)
+            .final_read(0, &[plain(0, 7, 2, &[3])], &[])
+    };
+    assert_exempt(&with_rejected(2), Exemption::AbandonedFirstBatch);
+    with_rejected(1).assert_violates(3);
+}

@@ -78,6 +78,8 @@ struct TailBuilder<'a> {
     named: ChunkSet<(PartitionId, Offset)>,
     /// The logs with a rebuilt batch that may only happen to have the size of the entries that are lost.
     ambiguous: ChunkSet<PartitionId>,
+    /// Whether any batch may belong to a later turn, or be a direct write under an earlier configuration.
+    was_unsynced: bool,
     result: RebuiltTail,
 }
 
@@ -97,6 +99,7 @@ pub(super) fn rebuild(input: SalvageInput<'_>) -> RebuiltTail {
         explained: 0,
         named: ChunkSet::new(),
         ambiguous: ChunkSet::new(),
+        was_unsynced: input.gaps.iter().any(|gap| gap.may_precede_lost_turns),
         result: RebuiltTail::default(),
     };
     let mut gap_bytes = Some(0);
@@ -177,16 +180,6 @@ impl TailBuilder<'_> {
             let end = log.spare.last_key_value().map_or(log.end, |(_, batch)| batch.end());
             self.fill(id, end, &mut rest);
         }
-        // No later frame shows that these batches precede it.
-        if gaps.iter().any(|gap| gap.may_precede_lost_turns) {
-            for entry in &rest {
-                if let JournalEntry::Append { id, block } = entry
-                    && !self.named.contains(&(*id, block.header.base_offset))
-                {
-                    self.ambiguous.insert(*id);
-                }
-            }
-        }
         self.append_to_last_frame(rest);
     }
 
@@ -236,7 +229,7 @@ impl TailBuilder<'_> {
             if let Some(log) = self.logs.get_mut(&id) {
                 (log.end, log.is_continued) = (log.end.max(block.end()), is_after_gaps);
                 log.is_direct = matches!(entry, JournalEntry::Refer { .. });
-                // A log does not return from direct writes, so the earlier batches were in the journal too.
+                // A log does not return from direct writes, so its earlier batches were in the gaps.
                 if !log.is_direct {
                     self.ambiguous.remove(&id);
                 }
@@ -253,9 +246,10 @@ impl TailBuilder<'_> {
             let block = match log.spare.range(log.end..end).next() {
                 Some((base, batch)) if *base == log.end => {
                     self.explained += JournalEntry::append_size(batch);
-                    let may_be_direct =
-                        log.is_direct || batch.size() >= self.input.direct_bytes_min;
-                    if may_be_direct && !self.named.contains(&(id, *base)) {
+                    let may_be_elsewhere = self.was_unsynced
+                        || log.is_direct
+                        || batch.size() >= self.input.direct_bytes_min;
+                    if may_be_elsewhere && !self.named.contains(&(id, *base)) {
                         self.ambiguous.insert(id);
                     }
                     batch.clone()

@@ -488,7 +488,7 @@ fn direct_write_does_not_stand_in_for_a_torn_turn_of_the_same_size() {
 
 #[test]
 fn direct_write_before_a_later_frame_does_not_stand_in_for_a_lost_batch() {
-    for bytes in 200..300 {
+    for (bytes, next_min) in (260..276).flat_map(|bytes| [(bytes, 300), (bytes, u64::MAX)]) {
         let config = StoreConfig { direct_write_bytes_min: 300, journal_bytes: 1 << 16, ..CONFIG };
         let mut world =
             World::new(StoreConfig { durability: Durability::Os, write_behind_bytes: 0, ..config });
@@ -498,7 +498,7 @@ fn direct_write_before_a_later_frame_does_not_stand_in_for_a_lost_batch() {
             world.append(id, 1, value);
             world.settle();
         };
-        append(direct, &[1; 300]);
+        append(direct, b"first");
         append(journaled, &[2; 200]);
         append(direct, &alloc::vec![3; bytes]);
         append(direct, b"last");
@@ -508,10 +508,11 @@ fn direct_write_before_a_later_frame_does_not_stand_in_for_a_lost_batch() {
         let &[.., first_lost, _, last] = &frames[..] else { panic!("{frames:?}") };
         world.disk.corrupt("journal-0", |bytes| bytes[first_lost..last].fill(0));
         world.disk.corrupt("u-0/00000000000000000000.log", Vec::clear);
+        world.config.direct_write_bytes_min = next_min;
         world.restart();
         world.settle();
         let ranges = [direct, journaled].map(|id| world.store.log_range(id));
-        assert_eq!(ranges, [Some((0, 1)), Some((0, 0))], "a record of {bytes} bytes");
+        assert_eq!(ranges, [Some((0, 1)), Some((0, 0))], "a record of {bytes} bytes, {next_min}");
     }
 }
 

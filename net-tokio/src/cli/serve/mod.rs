@@ -285,9 +285,13 @@ fn apply_resource_limits(config: &mut ServerConfig, args: &ServeFlags) {
     }
 }
 
-/// Builds the configuration from the properties file, the environment, `-o` and the dedicated flags, in order of
+/// Collects the properties of the file, the environment, `-o` and the dedicated flags, in order of
 /// increasing precedence.
-fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, CliError> {
+fn collect_properties(
+    file: Option<&Path>,
+    environment: &ContainerEnvironment,
+    args: &ServeFlags,
+) -> Result<RawProperties, CliError> {
     let mut source = RawProperties::default();
     if args.control.is_some() {
         SETTINGS.iter().for_each(|(name, value)| source.add_option(&format!("{name}={value}")));
@@ -300,9 +304,8 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
             )
         })?;
     }
-    let environment = ContainerEnvironment::of_process().with_overrides(&args.set);
     if args.config_from_env {
-        source.add_environment(&environment);
+        source.add_environment(environment);
     }
     if args.console.is_some() {
         source.add_option("verdict.console.records=true");
@@ -311,6 +314,16 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
     if let Some(address) = &args.console {
         source.add_option(&format!("verdict.http.listen={address}"));
     }
+    if let Some(durability) = args.durability.as_deref().or(args.ephemeral.then_some("os")) {
+        source.add_option(&format!("verdict.durability={durability}"));
+    }
+    Ok(source)
+}
+
+/// Builds the configuration from the properties and the remaining flags.
+fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, CliError> {
+    let environment = ContainerEnvironment::of_process().with_overrides(&args.set);
+    let source = collect_properties(file, &environment, args)?;
     let mut config = ServerConfig::default();
     let has_data_dir_flag = args.data.is_some() || args.ephemeral;
     let mut warnings = source
@@ -356,13 +369,8 @@ fn load_config(file: Option<&Path>, args: &ServeFlags) -> Result<ServerConfig, C
 }
 
 fn apply_storage_flags(config: &mut ServerConfig, args: &ServeFlags) -> Result<(), CliError> {
-    let durability = args.durability.as_deref().or(args.ephemeral.then_some("os"));
     let id = args.node_id.map(|id| id.to_string());
-    for (name, value) in [
-        ("verdict.durability", durability),
-        ("verdict.bucket", args.bucket.as_deref()),
-        ("node.id", id.as_deref()),
-    ] {
+    for (name, value) in [("verdict.bucket", args.bucket.as_deref()), ("node.id", id.as_deref())] {
         if let Some(value) = value {
             config.set(name, value).map_err(|error| CliError::new(EXIT_CONFIG, error))?;
         }
@@ -443,6 +451,20 @@ mod tests {
             let config = load_config(None, &flags).expect("taken");
             let found = data_dir(&flags, &config).expect("a single data directory");
             assert_eq!(found, Path::new(expected));
+        }
+    }
+
+    #[test]
+    fn warnings_take_the_durability_flag_into_account() {
+        for (durability, count) in [("fsync", 1), ("os", 0)] {
+            let flags = ServeFlags {
+                durability: Some(durability.to_owned()),
+                set: vec!["verdict.direct.write.bytes=100000".to_owned()],
+                ..ServeFlags::default()
+            };
+            let source = collect_properties(None, &ContainerEnvironment::of_process(), &flags);
+            let warnings = source.expect("no file").apply(&mut ServerConfig::default(), false);
+            assert_eq!(warnings.expect("valid").len(), count, "{durability}");
         }
     }
 

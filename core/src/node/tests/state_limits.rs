@@ -15,6 +15,7 @@ use crate::health::HealthProblem;
 use crate::node::StateKind;
 use crate::node::testing::{FailingOps, TestNode};
 use crate::store::export::{self, ExportError};
+use crate::types::TopicPartition;
 use crate::wire::{Request, Response};
 
 const POLICY_VIOLATION: i16 = 44;
@@ -377,11 +378,11 @@ fn shutdown_leaves_a_snapshot_that_kafka_can_read() {
     assert_eq!(file[2..6], crc32c::crc32c(&file[6..]).to_be_bytes());
 }
 
-/// Returns the names of the exported files of the topic `t`.
+/// Returns the names of the exported files of `t-0`.
 fn export_result(node: &TestNode) -> Result<Vec<String>, ExportError> {
     let logs =
         export::logs_in_memory(|name| node.files.get(name).cloned().unwrap_or_default().into())?;
-    let logs = logs.into_iter().filter(|log| log.topic.topic.as_str() == "t");
+    let logs = logs.into_iter().filter(|log| log.topic == TopicPartition::new("t", 0));
     Ok(logs.flat_map(|log| log.files).map(|file| file.target).collect())
 }
 

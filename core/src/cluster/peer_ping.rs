@@ -11,6 +11,7 @@ use kacrab_protocol::generated::list_offsets_response::ListOffsetsTopicResponse;
 use kacrab_protocol::generated::{ListOffsetsRequestData, ListOffsetsResponseData};
 
 use super::NodeId;
+use super::peer_protocol::PeerField;
 use crate::types::METADATA_TOPIC;
 use crate::wire::{Request, Response};
 
@@ -53,23 +54,30 @@ pub(super) fn read(request: &ListOffsetsRequestData) -> Option<Ping> {
 }
 
 /// The content of the response to a ping.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PingResponse {
     /// Whether the broker cannot write to its journal. The response then has a topic without
     /// partitions, which that of a release up to a7595ec9 never has.
     pub(crate) lacks_bucket: bool,
+    pub(crate) is_shutting_down: bool,
 }
 
 impl PingResponse {
     pub(crate) fn read(response: &Response) -> Self {
-        let Response::ListOffsets(data) = response else { return Self { lacks_bucket: false } };
-        Self { lacks_bucket: data.topics.iter().any(|topic| topic.partitions.is_empty()) }
+        let Response::ListOffsets(data) = response else { return Self::default() };
+        Self {
+            lacks_bucket: data.topics.iter().any(|topic| topic.partitions.is_empty()),
+            is_shutting_down: PeerField::ShuttingDown.is_in(&data._unknown_tagged_fields),
+        }
     }
 
     pub(crate) fn to_response(self) -> Response {
         let name = KafkaString::from_static(METADATA_TOPIC);
         let topic = ListOffsetsTopicResponse { name, ..Default::default() };
         let topics = if self.lacks_bucket { alloc::vec![topic] } else { alloc::vec![] };
-        Response::ListOffsets(ListOffsetsResponseData { topics, ..Default::default() })
+        let mut data = ListOffsetsResponseData { topics, ..Default::default() };
+        let field = self.is_shutting_down.then(|| PeerField::ShuttingDown.empty());
+        data._unknown_tagged_fields.extend(field);
+        Response::ListOffsets(data)
     }
 }

@@ -16,6 +16,7 @@
 //! | DescribeProducers for a replica | [`PeerField::Replica`] | 0.4.0 |
 //! | The last deleted record of a partition | [`PeerField::DeletedRecord`] | 0.4.0 |
 //! | The time since which a committed offset is unchanged | [`PeerField::UnchangedSince`] | 0.5.0 |
+//! | "I am shutting down" | [`PeerField::ShuttingDown`] | 0.5.0 |
 //! | A backup's pause | A `Load` entry of [`PAUSE_NODE`] | 0.1.2 |
 //! | A broker's faults | A `Load` entry of [`HEALTH_NODE`] | 0.2.0 |
 //! | The check of the journal bucket | `Load` entries of [`CHALLENGE_NODE`] and [`ANSWER_NODE`] | 0.4.0 |
@@ -54,6 +55,8 @@ pub(crate) enum PeerField {
     DeletedRecord,
     /// In OffsetFetch: empty, and asks since when the offsets are unchanged. In a partition of the response: that time.
     UnchangedSince,
+    /// In the response to a ping: empty, and asks for no more partitions.
+    ShuttingDown,
 }
 
 impl PeerField {
@@ -64,6 +67,7 @@ impl PeerField {
             Self::Follower => 10_001,
             Self::Create | Self::DeletedRecord => 10_002,
             Self::Created | Self::UnchangedSince => 10_003,
+            Self::ShuttingDown => 10_004,
             Self::Reports => 10_200,
         }
     }
@@ -137,8 +141,9 @@ mod tests {
             Replica,
             DeletedRecord,
             UnchangedSince,
+            ShuttingDown,
         ];
         let tags = fields.map(|field| field.empty().tag - 10_000);
-        assert_eq!(tags, [1, 0, 2, 3, 0, 0, 200, 0, 2, 3]);
+        assert_eq!(tags, [1, 0, 2, 3, 0, 0, 200, 0, 2, 3, 4]);
     }
 }

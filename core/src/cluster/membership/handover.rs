@@ -111,6 +111,11 @@ impl Membership {
             || self.takeovers.values().any(|takeover| takeover.is_reading(log))
     }
 
+    /// Returns whether partitions that this broker has given up wait for the metadata to name their leaders.
+    pub(crate) fn is_writing_move(&self) -> bool {
+        !self.view.handover.submitted.is_empty()
+    }
+
     /// Begins to hand over a partition, if this broker leads it. Returns whether it did.
     pub(crate) fn hand_over(&mut self, id: PartitionId, to: NodeId) -> bool {
         let Some(placement) = self.view.state.partitions().get(&id) else { return false };
@@ -138,7 +143,7 @@ impl Membership {
     /// Runs a rebalance if one is due, and submits the handovers whose changes are committed.
     pub(super) fn hand_over_due(&mut self, now: Timestamp, topics: &dyn LeaderRacks) {
         if self.balance_at().is_some_and(|at| at <= now) {
-            self.view.balance(now, topics, &self.reachability.responsive(), &mut self.out);
+            self.view.balance(now, topics, &self.reachability.recipients(), &mut self.out);
         }
         let Some(journal) = &self.view.journal else { return };
         if !self.view.handover.to.is_empty() && journal.committed() >= self.view.handover.end {
@@ -245,7 +250,7 @@ impl ClusterView {
         &mut self,
         now: Timestamp,
         topics: &dyn LeaderRacks,
-        responsive: &ChunkSet<NodeId>,
+        recipients: &ChunkSet<NodeId>,
         out: &mut Outbox,
     ) {
         let own = self.config.member.id;
@@ -294,7 +299,7 @@ impl ClusterView {
         }
         let planned = moves.len();
         // A broker that does not respond may have crashed, or be about to isolate itself.
-        moves.retain(|(_, to)| responsive.contains(to) || !self.state.can_lead(own));
+        moves.retain(|(_, to)| recipients.contains(to) || !self.state.can_lead(own));
         if moves.len() < planned {
             handover.balance_by(now.after_ms((lease_ms / 6).max(1)));
         }

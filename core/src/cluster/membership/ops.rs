@@ -87,7 +87,7 @@ impl Membership {
             self.view.phase = MembershipPhase::BucketUnusable;
             return self.out.outputs.push_back(MembershipOutput::UnenforcedAcls);
         }
-        self.advance_shutdown(now);
+        self.advance_shutdown(now, node.open);
         self.advance(now);
         // A broker that is writing its own seal ends the incarnation when that PUT completes.
         if self.view.journal.as_ref().is_some_and(|journal| journal.sealed_at().is_some())

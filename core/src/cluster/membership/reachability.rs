@@ -1,5 +1,5 @@
 //! Brokers [ping](crate::cluster::peer_ping) each other periodically, and after a metadata change.
-//! No guarantee about stored data depends on pings. They serve five purposes:
+//! No guarantee about stored data depends on pings. They serve six purposes:
 //!
 //! * A starting broker confirms that the others use its bucket, and not the one that it was copied
 //!   from. A broker [accepts a ping](crate::cluster::peer_identity) only in that case.
@@ -9,6 +9,7 @@
 //! * Links that stay broken are reported, which leads to an [isolation](super::isolation). A crashed
 //!   broker does not respond either, so a link counts only if the other broker's journal still grows.
 //! * A broker that [refuses](super::refusals) them is sealed sooner.
+//! * A broker that is [shutting down](super::shutdown) is not given more partitions.
 //!
 //! Each broker pings at a rate that follows from its own leases, so timeouts use the longest lease.
 
@@ -301,9 +302,10 @@ impl Reachability {
         self.peers.get(&broker).is_some_and(|peer| peer.is_cut || peer.response.is_some())
     }
 
-    /// Returns the brokers that responded to their last ping.
-    pub(super) fn responsive(&self) -> ChunkSet<NodeId> {
-        self.peers.values().filter(|peer| peer.response.is_some()).map(|peer| peer.node).collect()
+    /// Returns the brokers that responded to their last ping, and were not shutting down.
+    pub(super) fn recipients(&self) -> ChunkSet<NodeId> {
+        let stays = |peer: &&PeerState| peer.response.is_some_and(|it| !it.is_shutting_down);
+        self.peers.values().filter(stays).map(|peer| peer.node).collect()
     }
 
     pub(super) fn has_failing_peer(&self, now: Timestamp, view: &ClusterView) -> bool {
@@ -358,7 +360,10 @@ impl Membership {
         if !self.out.outputs.is_empty() {
             return;
         }
-        let response = PingResponse { lacks_bucket: self.lacks_bucket(now) };
+        let response = PingResponse {
+            lacks_bucket: self.lacks_bucket(now),
+            is_shutting_down: self.shutdown.is_some() || self.view.phase.is_leaving(),
+        };
         let Reachability { peers, unpropagated, incoming, next_at, .. } = &mut self.reachability;
         while let Some((id, ..)) = incoming.pop_front_if(|(_, end, until)| {
             *until <= now || (*end <= self.view.state.next() && !is_loading_logs)

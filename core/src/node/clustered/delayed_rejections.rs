@@ -1,6 +1,7 @@
-//! Delays the rejection of a write to a partition that is moving, until a retry can succeed.
+//! Delays the rejection of a write or a coordinator lookup while a partition is moving, until a retry can succeed.
 //!
 //! A move takes several requests to the bucket, in which a client such as Sarama would use up its retries.
+//! librdkafka hangs in `send_offsets_to_transaction` after three failed lookups.
 //! The response is final and has passed the [barrier](super::output_barrier), so this is as safe as a delay
 //! in the network.
 
@@ -74,6 +75,13 @@ pub(super) fn must_delay(
 fn waits_for_move(output: &Output, broker: &ApiBroker, membership: &Membership) -> bool {
     let data = match output {
         Output::Respond { response: Response::Produce(data), .. } => data,
+        // Before version 4, the response does not name the key, so it waits for any move.
+        Output::Respond { response: Response::FindCoordinator(data), .. } => {
+            let code = ErrorCode::CoordinatorNotAvailable.code();
+            let has_failed =
+                data.error_code == code || data.coordinators.iter().any(|it| it.error_code == code);
+            return has_failed && membership.is_writing_move();
+        }
         // A broker that has sealed its journal closes connections instead of responding.
         Output::Disconnect { .. } => return membership.is_leaving(),
         _ => return false,

@@ -210,7 +210,7 @@ impl ClusterRuntime {
             // Hand over the partitions before stopping.
             Input::Stop if !self.stopping => {
                 self.stopping = true;
-                membership.begin_shutdown(&broker.partitions);
+                membership.begin_shutdown();
             }
             other => return Some(other),
         }

@@ -253,22 +253,3 @@ fn stopping_broker_stops_when_it_finds_a_seal_that_the_metadata_lacks() {
     cluster.pass_ms(2_000);
     assert!(cluster.broker(1).stopped);
 }
-
-#[test]
-fn stopping_coordinator_redirects_transactional_offset_commits_before_it_leaves() {
-    use crate::node::tests::requests::{find_coordinator, txn_offset, txn_offsets};
-    let mut cluster = TestCluster::start(&[1, 2]);
-    cluster.create(1, &[]);
-    cluster.call(1, 4, find_coordinator("g", 0));
-    let producer = cluster.init("id");
-    let commit = |cluster: &mut TestCluster, node| {
-        txn_offsets(cluster.call(node, 5, txn_offset("id", producer, "g", "t-0", 1, "")))
-    };
-    let old = (1..=2).find(|node| commit(&mut cluster, *node) == 0).unwrap();
-    cluster.broker(old).input(crate::io::Input::Stop);
-    cluster.pass_ms(500);
-    assert_eq!(commit(&mut cluster, old), ErrorCode::NotCoordinator.code());
-    assert_eq!(commit(&mut cluster, 3 - old), 0);
-    cluster.pass_ms(6_000);
-    assert!(cluster.broker(old).stopped);
-}

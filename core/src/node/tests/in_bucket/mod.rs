@@ -5,6 +5,7 @@ mod backup;
 mod bad_reads;
 mod changed_epochs;
 mod commits;
+mod coordinator_moves;
 mod copies;
 mod credentials;
 mod damage;

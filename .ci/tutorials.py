@@ -69,11 +69,7 @@ def steps(text: str) -> Iterator[tuple[str, str, bool]]:
 
 def localize(text: str) -> tuple[str, str]:
     """Gives a page its own addresses and paths. Returns the new text and the replacement of 127.0.0.1:9092."""
-    ports: dict[str, int] = {}
-    for usual in [*range(9092, 9100), *range(9404, 9410)]:
-        while (port := free_port()) in ports.values():
-            pass
-        ports[str(usual)] = port
+    ports = {str(usual): free_port() for usual in [*range(9092, 9100), *range(9404, 9410)]}
     text = re.sub(r"\b\d{4}\b", lambda number: str(ports.get(number[0], number[0])), text)
     text = re.sub(r"\b0\.0\.0\.0\b|(?<=://)(?=:\d)", "127.0.0.1", text).replace("broker.example", "localhost")
     return re.sub(r"(?<=[ =])/(?=var/|etc/)", "", text), f"127.0.0.1:{ports['9092']}"

@@ -1,6 +1,7 @@
 """Starts broker processes, for the tests and benchmarks that are written in Python."""
 
 import contextlib
+import errno
 import os
 import re
 import socket
@@ -14,12 +15,27 @@ from typing import Self
 # Only a process that hangs reaches this limit.
 TIMEOUT_SECONDS = 600
 
+_reservations = contextlib.ExitStack()
+
 
 def free_port() -> int:
-    """Returns a port below the ephemeral range, so that no connection takes it while its server is down."""
+    """Returns a TCP port that stays available until this process exits, even while its server is down.
+
+    The port is below the ephemeral range, so no connection takes it. A UDP socket with the same number keeps
+    later calls from returning it, in this process and in others.
+    """
     while True:
         port = 10_000 + int.from_bytes(os.urandom(2), "big") % 10_000
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        with contextlib.ExitStack() as stack:
+            lock = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            try:
+                lock.bind(("127.0.0.1", port))
+                socket.create_server(("127.0.0.1", port)).close()
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                continue
+            _reservations.push(stack.pop_all())
             return port
 
 

@@ -62,7 +62,12 @@ pub(super) fn route(broker: &mut ApiBroker, context: RequestContext, request: Re
 #[cold]
 fn reject_or_wait_for_start(broker: &mut ApiBroker, context: RequestContext, request: Request) {
     match not_serving_code(&request) {
-        Some(code) => reject(broker, &context, &request, code),
+        Some(code) => {
+            if let Request::Produce(request) = &request {
+                produce::first_batches::record_request(broker, context.conn, request, code);
+            }
+            reject(broker, &context, &request, code);
+        }
         None => {
             mark!(RequestWaitsForStart);
             let waiter = MetadataWaiter::resume_after_start(context, request);

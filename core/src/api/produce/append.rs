@@ -3,17 +3,17 @@
 use super::expected_batches::ProducedBatch;
 use super::partition_state::{DelayedProduce, PartStage, ProducePartitionStatus, RequestStage};
 use super::result::ProducePartitionResult;
-use super::{compare, first_batches, reject};
+use super::{compare, first_batches, reject, sequence_gaps};
 use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::api::topic_stats::TopicTraffic;
 use crate::batch::{
     BatchError, BatchErrorScope, CheckedBatch, CopyBuffer, ValidatedRecords, is_stored_shared,
 };
-use crate::broker::{AppendedBatch, BrokerTimer, OnPersisted, OpenPartitions};
+use crate::broker::{AppendRejection, AppendedBatch, BrokerTimer, OnPersisted, OpenPartitions};
 use crate::error::ErrorCode;
 use crate::io::RequestId;
-use crate::partition::{AppendOrigin, Partition};
+use crate::partition::{AppendError, AppendOrigin, Partition};
 use crate::time::Timestamp;
 
 /// The client id that may write to internal topics (Kafka's `AdminClient`).
@@ -278,6 +278,11 @@ fn append_partition(
         copies,
     ) {
         Ok(appended) => appended,
+        Err(AppendRejection::Partition(AppendError::OutOfOrderSequence { .. }))
+            if sequence_gaps::is_awaiting_retry(broker, context.conn, produced) =>
+        {
+            return Err(sequence_gaps::retry_in_order());
+        }
         Err(rejected) => {
             let log_start = broker.partitions.get(&partition).map(Partition::log_start);
             return Err(ProducePartitionResult::rejected(&rejected, log_start));

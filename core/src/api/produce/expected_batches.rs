@@ -1,5 +1,5 @@
 //! The batch that each producer should send next after a rejection, for the rules of
-//! [`first_batches`](super::first_batches).
+//! [`first_batches`](super::first_batches) and [`sequence_gaps`](super::sequence_gaps).
 //!
 //! Any user can name any producer id in a batch that is rejected, so each user has entries of its own.
 
@@ -66,17 +66,20 @@ struct ExpectedBatch {
     /// The time from which it is accepted, or `None` if it is accepted like any first batch.
     accepted_from: Option<Timestamp>,
     rejected_at: Timestamp,
-    /// Whether only this rule has rejected it, so that the client has no reason to expect other errors.
+    /// Whether only this rule has rejected it, so that its response waits until it is accepted.
     is_deferred: bool,
 }
 
 impl ExpectedBatch {
+    fn is_retried_before(&self, header: &BatchHeader) -> bool {
+        self.is_retried && is_sequence_after(header.base_sequence, self.sequence)
+    }
+
     /// Returns whether `header` must wait, because the producer is still retrying this batch.
     fn precedes(&self, header: &BatchHeader, now: Timestamp) -> bool {
         // The client learns of a deferral only when it ends.
         let deferred_until = self.accepted_from.filter(|_| self.is_deferred).unwrap_or_default();
-        self.is_retried
-            && is_sequence_after(header.base_sequence, self.sequence)
+        self.is_retried_before(header)
             && now < self.rejected_at.max(deferred_until).after_ms(DEFERRAL_MS)
     }
 }
@@ -88,7 +91,8 @@ pub(super) enum Admission {
     Unrestricted,
     /// The producer has no earlier batch left.
     First,
-    OutOfOrder,
+    /// The producer is retrying an earlier batch.
+    AwaitsRetry,
     Deferred,
 }
 
@@ -149,6 +153,12 @@ impl ExpectedBatches {
         self.get(batch).filter(|it| it.producer_epoch == batch.header.producer_epoch)
     }
 
+    /// Returns whether an earlier batch of the producer was rejected with a retriable error. There is no time
+    /// limit, because a pipelined request can wait for the delayed response to its predecessor.
+    pub(super) fn has_retry_before(&self, batch: ProducedBatch<'_>) -> bool {
+        self.in_epoch_of(batch).is_some_and(|it| it.is_retried_before(batch.header))
+    }
+
     /// Removes the entry of the batch's producer, unless it is of a later epoch. Returns whether the
     /// producer has no entry now.
     pub(super) fn remove(&mut self, batch: ProducedBatch<'_>) -> bool {
@@ -198,9 +208,8 @@ impl ExpectedBatches {
     ) -> Admission {
         let header = batch.header;
         let expected = self.in_epoch_of(batch);
-        if let Some(earlier) = expected.filter(|it| it.precedes(header, now)) {
-            // librdkafka aborts its transaction on OUT_OF_ORDER_SEQUENCE_NUMBER.
-            return if earlier.is_deferred { Admission::Deferred } else { Admission::OutOfOrder };
+        if expected.is_some_and(|it| it.precedes(header, now)) {
+            return Admission::AwaitsRetry;
         }
         let same = expected.filter(|it| it.sequence == header.base_sequence);
         let is_unexpected = expected.is_some() && same.is_none();
@@ -302,7 +311,7 @@ mod tests {
             expected.update(Timestamp(1), user, |it| it.admit(Timestamp(1), second, false))
         };
         assert_eq!(admit(&busy, 1), Admission::Deferred);
-        assert_eq!(admit(&other, 0), Admission::OutOfOrder);
+        assert_eq!(admit(&other, 0), Admission::AwaitsRetry);
         assert_eq!(admit(&other, 1), Admission::Unrestricted);
     }
 }

@@ -17,6 +17,7 @@
 use super::expected_batches::{Admission, ExpectedBatches, ProducedBatch};
 use super::partition_state::ProducePartitionStatus;
 use super::result::ProducePartitionResult;
+use super::sequence_gaps;
 use crate::api::context::{IMPLICIT_ADD_VERSION, RequestContext};
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
@@ -44,7 +45,6 @@ pub(super) fn check(
     if history == ProducerHistory::Known {
         return Ok(());
     }
-    let log_start = log.log_start();
     let follows_earlier_leader = history == ProducerHistory::Absent
         && broker.partitions.had_earlier_leader(batch.id)
         && !broker.meta.is_successor(batch.id.topic_id);
@@ -61,15 +61,9 @@ pub(super) fn check(
             log.allow_first_batch(broker.now.wall_ms, header);
             Ok(())
         }
-        Admission::OutOfOrder => {
+        Admission::AwaitsRetry => {
             mark!(FirstBatchAwaited);
-            let message =
-                "An earlier batch of this producer was rejected and must be retried first.";
-            let code = ErrorCode::OutOfOrderSequenceNumber;
-            Err(ProducePartitionResult {
-                log_start,
-                ..ProducePartitionResult::message(code, message)
-            })
+            Err(sequence_gaps::retry_in_order())
         }
         Admission::Deferred => {
             mark!(FirstBatchDeferred);

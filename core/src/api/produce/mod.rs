@@ -15,6 +15,7 @@ mod ordering;
 pub(super) mod partition_state;
 mod response;
 mod result;
+mod sequence_gaps;
 mod verify;
 
 use alloc::vec::Vec;

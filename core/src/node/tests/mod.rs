@@ -45,6 +45,7 @@ mod reserved_ids;
 mod retention;
 mod retention_vs_producers;
 mod reused_sequences;
+mod sequence_gaps;
 mod sequence_order;
 mod share_groups;
 mod stale_requests;

@@ -165,5 +165,5 @@ fn batch_behind_a_rolled_back_append_is_verified_again() {
     let second = node.send(11, Request::Produce(both));
     node.release_jobs();
     let code = produced(node.await_response(second));
-    assert_eq!(code, Err(ErrorCode::OutOfOrderSequenceNumber.code()), "the client can retry");
+    assert_eq!(code, Err(ErrorCode::NotEnoughReplicas.code()), "the client can retry");
 }

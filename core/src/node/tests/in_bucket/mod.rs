@@ -30,6 +30,7 @@ mod retention_defaults;
 mod roster;
 mod salvage;
 mod segment_index;
+mod sequence_gaps;
 mod shared_objects;
 mod short_lease;
 mod snapshots;

@@ -63,6 +63,10 @@ impl Handover {
         self.to.contains_key(&id) || self.submitted.contains_key(&id)
     }
 
+    pub(super) fn is_in_progress(&self) -> bool {
+        !self.to.is_empty() || !self.submitted.is_empty()
+    }
+
     pub(super) fn on_object_written(&mut self, id: SharedObjectId) {
         self.objects.remove(&id);
     }

@@ -17,7 +17,7 @@ use crate::types::CONSUMER_OFFSETS_TOPIC;
 
 /// A producer that has committed offsets within this time is likely to do so again soon.
 const BUSY_PRODUCER_MS: i64 = 15_000;
-/// The longest time for which a broker that is shutting down redirects such producers.
+/// The longest time for which a broker that is shutting down redirects such producers after a move.
 const REDIRECT_MS_MAX: u64 = 3_000;
 /// The longest time for which a broker that is shutting down verifies objects and moves groups.
 const PREPARATION_MS_MAX: u64 = 5_000;
@@ -56,8 +56,8 @@ impl Membership {
         });
     }
 
-    /// Returns the time until which the broker must redirect producers, if it has moved any groups.
-    fn move_busy_groups(&mut self, open: &OpenPartitionMap) -> Option<Timestamp> {
+    /// Returns whether the broker had any groups to move.
+    fn move_busy_groups(&mut self, open: &OpenPartitionMap) -> bool {
         let since_ms = self.now.wall_ms.saturating_sub(BUSY_PRODUCER_MS);
         let cached = open.values().filter(|log| {
             log.topic().topic.as_str() == CONSUMER_OFFSETS_TOPIC
@@ -68,10 +68,10 @@ impl Membership {
         let others = recipients.iter().copied().filter(|node| self.view.state.can_lead(*node));
         let moves: ChunkMap<_, _> = cached.map(Partition::id).zip(others.cycle()).collect();
         if moves.is_empty() {
-            return None;
+            return false;
         }
         self.view.hand_over(moves);
-        Some(self.now.at.after_ms(REDIRECT_MS_MAX.min(self.view.config.lease_ms)))
+        true
     }
 
     /// Begins to leave once the broker is prepared, or its time is up.
@@ -81,7 +81,13 @@ impl Membership {
             return self.leave();
         }
         if shutdown.group_check_at.is_some() && shutdown.next_timeout() <= now {
-            shutdown.redirects_until = self.move_busy_groups(open).or(shutdown.redirects_until);
+            // Producers can only be redirected once the move is written, which a slow bucket delays.
+            let is_moving =
+                shutdown.redirects_until.is_some() && self.view.handover.is_in_progress();
+            if self.move_busy_groups(open) || is_moving {
+                let redirect_ms = REDIRECT_MS_MAX.min(self.view.config.lease_ms);
+                shutdown.redirects_until = Some(now.after_ms(redirect_ms));
+            }
             let next = now.after_ms(GROUP_CHECK_INTERVAL_MS);
             shutdown.group_check_at = (next < shutdown.prepares_until).then_some(next);
         }

@@ -80,7 +80,7 @@ fn waits_for_move(output: &Output, broker: &ApiBroker, membership: &Membership) 
             let code = ErrorCode::CoordinatorNotAvailable.code();
             let has_failed =
                 data.error_code == code || data.coordinators.iter().any(|it| it.error_code == code);
-            return has_failed && membership.is_writing_move();
+            return has_failed && (membership.is_writing_move() || membership.is_leaving());
         }
         // A broker that has sealed its journal closes connections instead of responding.
         Output::Disconnect { .. } => return membership.is_leaving(),

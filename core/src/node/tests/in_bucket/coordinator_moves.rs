@@ -69,6 +69,19 @@ fn stopping_coordinator_redirects_transactional_offset_commits_before_it_leaves(
 }
 
 #[test]
+fn slow_move_does_not_shorten_the_redirection() {
+    let mut group = BusyGroup::start();
+    group.cluster.put_latency_ms = 700;
+    group.cluster.broker(group.first).input(Input::Stop);
+    while group.look_up(group.first, 4) != (0, group.other) {
+        group.cluster.pass_ms(100);
+    }
+    group.cluster.put_latency_ms = 0;
+    group.cluster.pass_ms(2_300);
+    assert!(!group.cluster.broker(group.first).stopped);
+}
+
+#[test]
 fn stopping_broker_moves_a_group_that_arrives_late_and_redirects_again() {
     let mut group = BusyGroup::start();
     group.cluster.broker(group.first).input(Input::Stop);
@@ -108,4 +121,23 @@ fn coordinator_lookup_fails_at_most_once_during_a_slow_move() {
         assert_eq!(failures, 1, "version {version}");
         assert_eq!(group.look_up(group.first, version), (0, group.other));
     }
+}
+
+#[test]
+fn coordinator_lookup_fails_at_most_once_while_a_broker_leaves() {
+    let mut group = BusyGroup::start();
+    // The group is no longer busy, so it stays until the broker leaves.
+    group.cluster.pass_ms(16_000);
+    group.cluster.put_latency_ms = 700;
+    group.cluster.broker(group.first).input(Input::Stop);
+    let mut failures = 0;
+    while !group.cluster.broker(group.first).stopped {
+        let (code, coordinator) = group.look_up(group.first, 4);
+        if coordinator == group.other {
+            break;
+        }
+        failures += usize::from(code != 0);
+        group.cluster.pass_ms(100);
+    }
+    assert_eq!(failures, 1);
 }

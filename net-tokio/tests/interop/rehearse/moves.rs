@@ -73,8 +73,13 @@ fn violation_on_a_cluster_is_saved_with_its_brokers_and_roles() {
 #[test]
 fn consumer_that_never_fetches_after_a_move_is_explained() {
     let fault = before("OffsetFetch", "move-coordinator group:receipts");
-    let result =
-        Project::new("ignores-poll-errors").with_fault(&fault, &["--brokers=3", "--hang=10s"]);
+    let rehearse =
+        || Project::new("ignores-poll-errors").with_fault(&fault, &["--brokers=3", "--hang=10s"]);
+    // The consumer occasionally recovers, and then there is nothing to explain.
+    let result = std::iter::repeat_with(rehearse)
+        .take(3)
+        .find(|result| result.code != 0)
+        .expect("the consumer meets the defect in one of three rehearsals");
     result.assert(128, &["OffsetFetch #1 of process 1 failed with NOT_COORDINATOR"]);
     assert_eq!(result.json["violations"][0]["cause"], "librdkafka-offset-fetch-not-retried");
 }

@@ -14,7 +14,7 @@ use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
 
-/// Returns whether this broker has told the producer to retry an earlier batch, and has stored none since.
+/// Returns whether this broker has rejected an earlier batch with a retriable error, and has stored none since.
 pub(super) fn is_awaiting_retry(
     broker: &ApiBroker,
     conn: ConnId,

@@ -278,8 +278,8 @@ fn append_partition(
         copies,
     ) {
         Ok(appended) => appended,
-        Err(AppendRejection::Partition(AppendError::OutOfOrderSequence { .. }))
-            if sequence_gaps::is_awaiting_retry(broker, context.conn, produced) =>
+        Err(AppendRejection::Partition(AppendError::OutOfOrderSequence { expected, .. }))
+            if sequence_gaps::may_be_filled(broker, context.conn, produced, expected) =>
         {
             return Err(sequence_gaps::retry_in_order());
         }

@@ -159,6 +159,12 @@ impl ExpectedBatches {
         self.in_epoch_of(batch).is_some_and(|it| it.is_retried_before(batch.header))
     }
 
+    /// Returns whether this batch was rejected with a retriable error, and its producer has sent no earlier one since.
+    pub(super) fn is_retry(&self, batch: ProducedBatch<'_>) -> bool {
+        self.in_epoch_of(batch)
+            .is_some_and(|it| it.is_retried && it.sequence == batch.header.base_sequence)
+    }
+
     /// Removes the entry of the batch's producer, unless it is of a later epoch. Returns whether the
     /// producer has no entry now.
     pub(super) fn remove(&mut self, batch: ProducedBatch<'_>) -> bool {

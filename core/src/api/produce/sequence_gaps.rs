@@ -4,7 +4,11 @@
 //! partitions again, with new sequences. A previous leader may have stored some of them, and they would then be
 //! duplicated. A transactional producer would have to abort.
 //!
-//! A producer may also have given up on the earlier batch. The later one then
+//! A broker knows its own rejections. Those of a former leader are unknown, and librdkafka can send a new batch to
+//! the new leader before it retries one of them. After a change of leader, a gap is therefore Kafka's error only
+//! when the same batch is sent again.
+//!
+//! A producer may also have given up on a batch that this broker rejected. The later one then
 //! [takes its place](super::expected_batches::ExpectedBatches::on_rejected) after 3 s, and its next retry gets
 //! Kafka's error.
 
@@ -13,18 +17,26 @@ use super::result::ProducePartitionResult;
 use crate::api::state::ApiBroker;
 use crate::error::ErrorCode;
 use crate::io::ConnId;
+use crate::partition::is_sequence_after;
 
-/// Returns whether this broker has rejected an earlier batch with a retriable error, and has stored none since.
-pub(super) fn is_awaiting_retry(
+/// Returns whether a retry may still fill the gap between the sequence that the log expects and this batch.
+pub(super) fn may_be_filled(
     broker: &ApiBroker,
     conn: ConnId,
     batch: ProducedBatch<'_>,
+    next_sequence: i32,
 ) -> bool {
     let expected = broker.api.expected_batches.of(&broker.api.requester(conn).principal);
-    expected.is_some_and(|it| it.has_retry_before(batch))
+    if expected.is_some_and(|it| it.has_retry_before(batch)) {
+        return true;
+    }
+    broker.mode.is_clustered()
+        && broker.partitions.had_earlier_leader(batch.id)
+        && is_sequence_after(batch.header.base_sequence, next_sequence)
+        && !expected.is_some_and(|it| it.is_retry(batch))
 }
 
 pub(super) fn retry_in_order() -> ProducePartitionResult {
-    let message = "An earlier batch of this producer was rejected and must be retried first.";
+    let message = "An earlier batch of this producer is missing and must be retried first.";
     ProducePartitionResult::message(ErrorCode::NotEnoughReplicas, message)
 }

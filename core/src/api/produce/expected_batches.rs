@@ -61,6 +61,8 @@ impl ProducedBatch<'_> {
 struct ExpectedBatch {
     producer_epoch: ProducerEpoch,
     sequence: i32,
+    /// The sequence of the last batch that the producer must retry. It can be this one.
+    last_retried: i32,
     /// Whether this batch itself was rejected. Otherwise its predecessor was, permanently.
     is_retried: bool,
     /// The time from which it is accepted, or `None` if it is accepted like any first batch.
@@ -82,6 +84,20 @@ impl ExpectedBatch {
         self.is_retried_before(header)
             && now < self.rejected_at.max(deferred_until).after_ms(DEFERRAL_MS)
     }
+}
+
+fn sequence_after(header: &BatchHeader) -> i32 {
+    header.last_sequence().wrapping_add(1) & i32::MAX
+}
+
+const fn later_of(sequence: i32, other: i32) -> i32 {
+    if is_sequence_after(sequence, other) { sequence } else { other }
+}
+
+/// Returns the last sequence that a producer must retry, once `header` is rejected too.
+fn last_retried(expected: Option<ExpectedBatch>, header: &BatchHeader) -> i32 {
+    let retried = expected.filter(|it| it.is_retried);
+    retried.map_or(header.base_sequence, |it| later_of(it.last_retried, header.base_sequence))
 }
 
 /// The decision on a batch whose producer the log does not know.
@@ -159,15 +175,35 @@ impl ExpectedBatches {
         self.in_epoch_of(batch).is_some_and(|it| it.is_retried_before(batch.header))
     }
 
-    /// Returns whether this batch was rejected with a retriable error, and its producer has sent no earlier one since.
+    /// Returns whether this batch is the first that its producer must retry.
     pub(super) fn is_retry(&self, batch: ProducedBatch<'_>) -> bool {
         self.in_epoch_of(batch)
             .is_some_and(|it| it.is_retried && it.sequence == batch.header.base_sequence)
     }
 
+    /// Forgets the rejections up to a batch that is in the log. The later ones remain, because it may be a late
+    /// copy from a closed connection, which says nothing about the producer's progress.
+    pub(super) fn on_appended(&mut self, batch: ProducedBatch<'_>) {
+        let header = batch.header;
+        match self.in_epoch_of(batch) {
+            Some(entry)
+                if entry.is_retried
+                    && is_sequence_after(entry.last_retried, header.base_sequence) =>
+            {
+                let sequence = later_of(entry.sequence, sequence_after(header));
+                let next =
+                    ExpectedBatch { sequence, accepted_from: None, is_deferred: false, ..entry };
+                self.insert(batch, next);
+            }
+            _ => {
+                self.remove(batch);
+            }
+        }
+    }
+
     /// Removes the entry of the batch's producer, unless it is of a later epoch. Returns whether the
     /// producer has no entry now.
-    pub(super) fn remove(&mut self, batch: ProducedBatch<'_>) -> bool {
+    fn remove(&mut self, batch: ProducedBatch<'_>) -> bool {
         for key in batch.keys() {
             let Some(entry) = self.entries.get(&key).copied() else { continue };
             if entry.producer_epoch > batch.header.producer_epoch {
@@ -230,6 +266,7 @@ impl ExpectedBatches {
         let deferred = ExpectedBatch {
             producer_epoch: header.producer_epoch,
             sequence: header.base_sequence,
+            last_retried: last_retried(expected, header),
             is_retried: true,
             accepted_from: Some(accepted_from),
             rejected_at: now,
@@ -257,10 +294,14 @@ impl ExpectedBatches {
     ) {
         let header = batch.header;
         let expected = self.in_epoch_of(batch);
-        if !header.has_producer()
-            || code == ErrorCode::OutOfOrderSequenceNumber
-            || expected.is_some_and(|it| it.precedes(header, now))
-        {
+        if !header.has_producer() || code == ErrorCode::OutOfOrderSequenceNumber {
+            return;
+        }
+        let last_retried = last_retried(expected, header);
+        if let Some(earlier) = expected.filter(|it| it.precedes(header, now)) {
+            if is_retriable(code) {
+                self.insert(batch, ExpectedBatch { last_retried, ..earlier });
+            }
             return;
         }
         let accepted_from = match expected {
@@ -272,6 +313,7 @@ impl ExpectedBatches {
         let mut entry = ExpectedBatch {
             producer_epoch: header.producer_epoch,
             sequence: header.base_sequence,
+            last_retried,
             is_retried: is_retriable(code),
             accepted_from,
             rejected_at: now,
@@ -279,7 +321,7 @@ impl ExpectedBatches {
                 && expected.is_some_and(|it| it.is_deferred && it.sequence == header.base_sequence),
         };
         if !entry.is_retried {
-            entry.sequence = header.last_sequence().wrapping_add(1) & i32::MAX;
+            entry.sequence = sequence_after(header);
             if defers_next {
                 entry.accepted_from = Some(now.after_ms(DEFERRAL_MS));
             }

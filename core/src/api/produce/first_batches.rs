@@ -94,7 +94,7 @@ pub(super) fn deferred_until(
     broker.api.expected_batches.of(&broker.api.requester(conn).principal)?.deferred_until(batch)
 }
 
-/// Forgets the rejections of a producer whose batch is now in the log.
+/// Forgets the rejections of a producer up to a batch that is now in the log.
 pub(super) fn on_appended(broker: &mut ApiBroker, conn: ConnId, batch: ProducedBatch<'_>) {
     let expected = &broker.api.expected_batches;
     if expected.is_empty() || expected.of(&broker.api.requester(conn).principal).is_none() {
@@ -103,7 +103,7 @@ pub(super) fn on_appended(broker: &mut ApiBroker, conn: ConnId, batch: ProducedB
     let now = broker.now.at;
     let expiration_ms = broker.config.producer_id_expiration_ms.unsigned_abs();
     update(broker, conn, |expected| {
-        expected.remove(batch);
+        expected.on_appended(batch);
         expected.expire_oldest(now, expiration_ms.into());
     });
 }

@@ -49,6 +49,16 @@ fn batch_after_one_that_a_starting_broker_rejected_gets_a_retriable_error() {
 }
 
 #[test]
+fn late_copy_of_an_earlier_batch_does_not_end_the_wait_for_a_retry() {
+    for late in 0..2 {
+        let (mut node, p) = with_failed_second_batch();
+        assert_eq!(node.write("t-0", p, 2, 1), Err(NOT_ENOUGH_REPLICAS));
+        assert_eq!(node.write("t-0", p, late, 1), Ok(late.into()));
+        assert_eq!(node.write("t-0", p, 3, 1), Err(NOT_ENOUGH_REPLICAS));
+    }
+}
+
+#[test]
 fn producer_that_gives_up_a_batch_learns_of_the_gap() {
     let (mut node, p) = with_failed_second_batch();
     node.pass_ms(3_000);

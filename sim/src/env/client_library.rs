@@ -90,6 +90,12 @@ impl ClientLibrary {
         self != Self::KafkaGo || is_routine(code)
     }
 
+    /// Returns whether a new batch can reach a new leader before the last one that the former leader rejected.
+    /// librdkafka has a thread for each broker, which stops counting a batch as in flight before it requeues it.
+    pub(crate) const fn requeues_late(self) -> bool {
+        matches!(self, Self::Librdkafka)
+    }
+
     /// Returns whether the manual promises that a superseded connection is closed.
     pub(super) const fn is_listed(self) -> bool {
         !matches!(self, Self::KafkaJs | Self::KafkaGo | Self::AioKafka)
@@ -163,6 +169,15 @@ impl Env {
         {
             let what = format!("the client got {}, although no fault fired", code_name(code));
             self.judge(client, HarnessCheck::CLIENT_ERRORS, Err(what));
+        }
+    }
+
+    /// Checks a batch that was accepted after OUT_OF_ORDER_SEQUENCE_NUMBER. Simulated producers retry that error
+    /// as Java's does, whereas librdkafka would have sent all unacknowledged batches again with a new epoch.
+    pub(crate) fn check_needless_sequence_error(&mut self, client: ClientId) {
+        if self.library_of(client) == ClientLibrary::Librdkafka {
+            let what = "a batch got OUT_OF_ORDER_SEQUENCE_NUMBER, although its retry was accepted";
+            self.judge(client, HarnessCheck::SEQUENCE_ERRORS, Err(what.to_owned()));
         }
     }
 }

@@ -25,6 +25,10 @@ const CLIENT_IS_UNHARMED: Invariant = Invariant::new(
     "Without a fault, a correct client gets no error, and a planned restart or move costs it no \
      error that Kafka would not also cause.",
 );
+const SEQUENCE_ERROR_IS_FINAL: Invariant = Invariant::new(
+    Oracle::CoordinatorLinearizability,
+    "librdkafka gets OUT_OF_ORDER_SEQUENCE_NUMBER only for a batch that no retry could store.",
+);
 const DAMAGE_IS_HANDLED: Invariant = Invariant::new(
     Oracle::Damage,
     "Damaged data is reported, never served and not made worse, and a repair or a backup is \
@@ -106,6 +110,7 @@ harness_checks! {
     RECONFIGURATION "reconfiguration" SETTINGS_DECIDE,
     READS "read" READS_AGREE,
     CLIENT_ERRORS "client" CLIENT_IS_UNHARMED,
+    SEQUENCE_ERRORS "sequence" SEQUENCE_ERROR_IS_FINAL,
 }
 
 impl HarnessCheck {

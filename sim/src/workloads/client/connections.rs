@@ -8,6 +8,7 @@ use verdict_collections::ChunkMap;
 use verdict_core::io::ConnId;
 use verdict_core::wire::Request;
 
+use super::error_codes::NOT_LEADER_OR_FOLLOWER;
 use crate::env::Env;
 use crate::history::{ClientId, OpOutcome};
 use crate::requests::{OpKey, RequestKey};
@@ -30,6 +31,10 @@ pub(crate) struct ClientCall<K> {
     deadline_us: u64,
     /// Whether an earlier attempt failed.
     is_retry: bool,
+    /// The broker that answered the last attempt with NOT_LEADER_OR_FOLLOWER.
+    former_leader: Option<usize>,
+    /// Whether an attempt got OUT_OF_ORDER_SEQUENCE_NUMBER.
+    pub(crate) was_out_of_order: bool,
     /// Whether the request may have been applied, or may still be, because an attempt got no
     /// response or was duplicated.
     pub(crate) maybe_applied: bool,
@@ -165,6 +170,8 @@ impl<K> ClientSession<K> {
             asked_us: env.now_us,
             deadline_us: env.now_us + delivery_us,
             is_retry: false,
+            former_leader: None,
+            was_out_of_order: false,
             maybe_applied: false,
             op: env.observations.current_op(),
         });
@@ -209,6 +216,9 @@ impl<K> ClientSession<K> {
         if !env.library_of(self.client).retries_error(code) {
             call.deadline_us = env.now_us;
         }
+        if let (NOT_LEADER_OR_FOLLOWER, CallState::InFlight { conn, .. }) = (code, call.state) {
+            call.former_leader = self.slot_of(conn).map(|(broker, _)| broker);
+        }
         self.retry(env, index, call);
     }
 
@@ -228,11 +238,13 @@ impl<K> ClientSession<K> {
         }
     }
 
+    fn slot_of(&self, conn: ConnId) -> Option<(usize, u32)> {
+        self.conns.iter().find(|(_, of)| **of == conn).map(|(slot, _)| *slot)
+    }
+
     /// Handles a closed connection by marking its in-flight calls for retry.
     pub(crate) fn on_disconnect(&mut self, env: &mut Env, conn: ConnId) {
-        let Some(slot) = self.conns.iter().find(|(_, of)| **of == conn).map(|(at, _)| *at) else {
-            return;
-        };
+        let Some(slot) = self.slot_of(conn) else { return };
         self.conns.remove(&slot);
         if let Some(cluster) = &mut env.cluster {
             cluster.invalidate_routes(self.client, slot.0);
@@ -327,6 +339,15 @@ impl<K> ClientSession<K> {
         env.wake(self.client, self.backoff_until_us);
     }
 
+    /// Returns the index of the retry that the next new batch overtakes, if the leader has changed.
+    fn late_retry(&self, env: &Env) -> Option<usize> {
+        if !env.library_of(self.client).requeues_late() {
+            return None;
+        }
+        let index = self.calls.iter().rposition(|call| call.is_retry)?;
+        matches!(self.calls.get(index + 1)?.request, Request::Produce(_)).then_some(index)
+    }
+
     /// Sends all calls that are ready.
     ///
     /// After a failure, nothing is sent until no request is in flight. The failed calls are then
@@ -354,8 +375,13 @@ impl<K> ClientSession<K> {
         // Requests on different connections would overtake each other.
         let max_in_flight = if pool_size > 1 { 1 } else { self.max_in_flight };
         let has_retries = self.calls.iter().any(|call| call.is_retry);
-        for call in self.calls.iter_mut().filter(|call| call.state == CallState::Ready) {
-            if has_retries && !call.is_retry {
+        let late_retry = self.late_retry(env);
+        let mut overtaking = None;
+        for (index, call) in self.calls.iter_mut().enumerate() {
+            if call.state != CallState::Ready {
+                continue;
+            }
+            if has_retries && !call.is_retry && overtaking != Some(index) {
                 break;
             }
             if in_flight >= max_in_flight {
@@ -363,6 +389,13 @@ impl<K> ClientSession<K> {
             }
             // Later calls wait too, to preserve the order.
             let Some(broker) = env.route(self.client, &call.request) else { break };
+            if call.former_leader.take().is_some_and(|it| it != broker) && late_retry == Some(index)
+            {
+                call.state = CallState::Failed;
+                overtaking = Some(index + 1);
+                env.wake(self.client, env.now_us + self.timeouts.backoff_us);
+                continue;
+            }
             if !call.is_retry {
                 self.failures = 0;
             }

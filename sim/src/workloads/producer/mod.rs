@@ -508,6 +508,10 @@ impl Workload for Producer {
         }
         if code == OUT_OF_ORDER_SEQUENCE_NUMBER && index > 0 {
             reaction = ErrorReaction::Retry;
+            call.was_out_of_order = true;
+        }
+        if code == NONE && call.was_out_of_order {
+            env.check_needless_sequence_error(self.client);
         }
 
         if self.liveness == LivenessCheck::Running

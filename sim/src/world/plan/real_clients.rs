@@ -86,7 +86,7 @@ impl WorldPlan {
         self.with_libraries(source)
     }
 
-    /// Gives half of the transactional producers the habits of a real library. In a few worlds all have
+    /// Gives half of the producers the habits of a real library. In a few worlds all have
     /// them, and the only faults are planned restarts and moves.
     fn with_libraries(mut self, source: &mut ChoiceSource) -> Self {
         let choices = &mut source.of(owners::LIBRARIES);
@@ -94,7 +94,7 @@ impl WorldPlan {
         for client in &mut self.clients {
             let Some(producer) = client.get_mut::<Producer>() else { continue };
             let libraries: &[ClientLibrary] = match producer.kind() {
-                ProducerKind::Idempotent => continue,
+                ProducerKind::Idempotent => &[Librdkafka],
                 ProducerKind::V2 => &[Java, FranzGo],
                 ProducerKind::Classic if producer.settings().reuses_sequences => {
                     &[Librdkafka, KafkaJs]

@@ -175,10 +175,22 @@ impl ExpectedBatches {
         self.in_epoch_of(batch).is_some_and(|it| it.is_retried_before(batch.header))
     }
 
-    /// Returns whether this batch is the first that its producer must retry.
-    pub(super) fn is_retry(&self, batch: ProducedBatch<'_>) -> bool {
+    /// Returns whether the producer will not fill the gap before this batch, because it has skipped that gap
+    /// before or an earlier batch was rejected permanently.
+    pub(super) fn has_lasting_gap_before(&self, batch: ProducedBatch<'_>) -> bool {
         self.in_epoch_of(batch)
-            .is_some_and(|it| it.is_retried && it.sequence == batch.header.base_sequence)
+            .is_some_and(|it| !it.is_retried || it.sequence == batch.header.base_sequence)
+    }
+
+    /// Stops awaiting a batch whose retry was out of order, so that the later ones need not wait for it.
+    pub(super) fn on_out_of_order(&mut self, batch: ProducedBatch<'_>) {
+        let header = batch.header;
+        if let Some(entry) =
+            self.in_epoch_of(batch).filter(|it| it.sequence == header.base_sequence)
+        {
+            let sequence = sequence_after(header);
+            self.insert(batch, ExpectedBatch { sequence, is_retried: false, ..entry });
+        }
     }
 
     /// Forgets the rejections up to a batch that is in the log. The later ones remain, because it may be a late
@@ -294,7 +306,7 @@ impl ExpectedBatches {
     ) {
         let header = batch.header;
         let expected = self.in_epoch_of(batch);
-        if !header.has_producer() || code == ErrorCode::OutOfOrderSequenceNumber {
+        if !header.has_producer() {
             return;
         }
         let last_retried = last_retried(expected, header);

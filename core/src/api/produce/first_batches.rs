@@ -134,6 +134,15 @@ pub(super) fn record(
     if code == ErrorCode::PolicyViolation {
         return;
     }
+    if code == ErrorCode::OutOfOrderSequenceNumber {
+        // For an unknown producer, the entry must still keep a later batch from becoming the first.
+        let log = broker.partitions.get(&batch.id);
+        let history = log.map(|log| log.producer_history(batch.header.producer_id));
+        if history == Some(ProducerHistory::Known) {
+            update(broker, conn, |it| it.on_out_of_order(batch));
+        }
+        return;
+    }
     // The Java client splits such a batch, whereas aiokafka skips it. In a log with records, the next
     // batch is accepted at once, as in Kafka.
     let may_be_split = matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)

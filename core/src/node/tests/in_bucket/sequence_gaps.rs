@@ -3,10 +3,12 @@
 use super::test_cluster::TestCluster;
 use crate::io::Input;
 use crate::node::tests::error_codes::{
-    NOT_ENOUGH_REPLICAS, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER,
+    INVALID_REQUIRED_ACKS, NOT_ENOUGH_REPLICAS, NOT_LEADER_OR_FOLLOWER,
+    OUT_OF_ORDER_SEQUENCE_NUMBER,
 };
 use crate::node::tests::requests::{TestProducer, batch, produce, produced};
 use crate::types::TopicPartition;
+use crate::wire::Request;
 
 fn with_first_batch() -> (TestCluster, TestProducer) {
     let mut cluster = TestCluster::start(&[1, 2]);
@@ -58,7 +60,23 @@ fn producer_that_skips_a_batch_learns_of_the_gap_from_its_first_retry() {
     move_leader(&mut cluster);
     for code in [NOT_ENOUGH_REPLICAS, OUT_OF_ORDER_SEQUENCE_NUMBER] {
         assert_eq!(cluster.write("t-0", None, p, 2), Err(code));
-        assert_eq!(cluster.write("t-0", None, p, 3), Err(NOT_ENOUGH_REPLICAS));
+        assert_eq!(cluster.write("t-0", None, p, 3), Err(code));
+    }
+}
+
+#[test]
+fn new_leader_reports_the_gap_of_a_permanently_rejected_batch_at_once() {
+    let (mut cluster, p) = with_first_batch();
+    move_leader(&mut cluster);
+    let Request::Produce(mut request) = produce(12, None, "t-0", batch(p, 1, 1, false)) else {
+        unreachable!("the request is a Produce request")
+    };
+    request.acks = 2;
+    let leader = cluster.leader("t-0");
+    let response = cluster.call(leader, 12, Request::Produce(request));
+    assert_eq!(produced(response), Err(INVALID_REQUIRED_ACKS));
+    for sequence in 2..4 {
+        assert_eq!(cluster.write("t-0", None, p, sequence), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
     }
 }
 

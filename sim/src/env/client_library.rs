@@ -172,8 +172,8 @@ impl Env {
         }
     }
 
-    /// Checks a batch that was accepted after OUT_OF_ORDER_SEQUENCE_NUMBER. Simulated producers retry that error
-    /// as Java's does, whereas librdkafka would have sent all unacknowledged batches again with a new epoch.
+    /// Checks an idempotent batch that was accepted after OUT_OF_ORDER_SEQUENCE_NUMBER. Simulated producers retry that
+    /// error as Java's does, whereas librdkafka would have sent all unacknowledged batches again with a new epoch.
     pub(crate) fn check_needless_sequence_error(&mut self, client: ClientId) {
         if self.library_of(client) == ClientLibrary::Librdkafka {
             let what = "a batch got OUT_OF_ORDER_SEQUENCE_NUMBER, although its retry was accepted";

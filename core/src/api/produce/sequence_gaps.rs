@@ -6,8 +6,8 @@
 //!
 //! A broker knows its own rejections. Those of a former leader are unknown, and librdkafka can send a new batch to
 //! the new leader before it retries one of them. After a change of leader, a gap is therefore Kafka's error only
-//! when the same batch is sent again, or after a permanent rejection. librdkafka needs that error to bump the epoch
-//! of a transaction that has lost a batch.
+//! when the same batch is sent again, or after a permanent rejection. A transactional batch gets that error at once:
+//! the abort duplicates nothing, whereas a later error can block librdkafka's commit until its records time out.
 //!
 //! A producer may also have given up on a batch that this broker rejected. The later one then
 //! [takes its place](super::expected_batches::ExpectedBatches::on_rejected) after 3 s, and its next retry gets
@@ -32,6 +32,7 @@ pub(super) fn may_be_filled(
         return true;
     }
     broker.mode.is_clustered()
+        && !batch.header.is_transactional()
         && broker.partitions.had_earlier_leader(batch.id)
         && is_sequence_after(batch.header.base_sequence, next_sequence)
         && !expected.is_some_and(|it| it.has_lasting_gap_before(batch))

@@ -27,7 +27,8 @@ const CLIENT_IS_UNHARMED: Invariant = Invariant::new(
 );
 const SEQUENCE_ERROR_IS_FINAL: Invariant = Invariant::new(
     Oracle::CoordinatorLinearizability,
-    "librdkafka gets OUT_OF_ORDER_SEQUENCE_NUMBER only for a batch that no retry could store.",
+    "An idempotent librdkafka producer gets OUT_OF_ORDER_SEQUENCE_NUMBER only for a batch that no \
+     retry could store.",
 );
 const DAMAGE_IS_HANDLED: Invariant = Invariant::new(
     Oracle::Damage,

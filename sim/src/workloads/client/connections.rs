@@ -31,7 +31,7 @@ pub(crate) struct ClientCall<K> {
     deadline_us: u64,
     /// Whether an earlier attempt failed.
     is_retry: bool,
-    /// The broker that answered the last attempt with NOT_LEADER_OR_FOLLOWER.
+    /// The broker that rejected the last attempt with NOT_LEADER_OR_FOLLOWER.
     former_leader: Option<usize>,
     /// Whether an attempt got OUT_OF_ORDER_SEQUENCE_NUMBER.
     pub(crate) was_out_of_order: bool,

@@ -510,7 +510,7 @@ impl Workload for Producer {
             reaction = ErrorReaction::Retry;
             call.was_out_of_order = true;
         }
-        if code == NONE && call.was_out_of_order {
+        if code == NONE && call.was_out_of_order && self.kind == ProducerKind::Idempotent {
             env.check_needless_sequence_error(self.client);
         }
 

@@ -81,6 +81,16 @@ fn new_leader_reports_the_gap_of_a_permanently_rejected_batch_at_once() {
 }
 
 #[test]
+fn new_leader_reports_a_gap_in_a_transaction_at_once() {
+    let mut cluster = TestCluster::start(&[1, 2]);
+    cluster.create(1, &[]);
+    let p = cluster.init("id");
+    assert_eq!(cluster.write("t-0", Some("id"), p, 0), Ok(0));
+    move_leader(&mut cluster);
+    assert_eq!(cluster.write("t-0", Some("id"), p, 2), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
+}
+
+#[test]
 fn first_leader_reports_a_gap_at_once() {
     let (mut cluster, p) = with_first_batch();
     assert_eq!(cluster.write("t-0", None, p, 2), Err(OUT_OF_ORDER_SEQUENCE_NUMBER));
